@@ -103,7 +103,7 @@ static void read_output(int fd, char *out, size_t size)
 }
 
 /* Most programs begin their message with their name, which is not repeated. */
-static int report_failure(const char *name, int stderr_fd, struct err *err)
+static int report_failure(const char *name, bool is_internal, int stderr_fd, struct err *err)
 {
 	const size_t len = strlen(name);
 	char output[ERR_MSG_MAX];
@@ -112,6 +112,8 @@ static int report_failure(const char *name, int stderr_fd, struct err *err)
 	read_output(stderr_fd, output, sizeof(output));
 	if (strncmp(output, name, len) == 0 && strncmp(output + len, ": ", 2) == 0)
 		message += len + 2;
+	if (is_internal && *message)
+		return err_set(err, ERR_CHILD, "%s", message);
 	return err_set(err, ERR_CHILD, "%s failed%s%s", name, *message ? ": " : "", message);
 }
 
@@ -165,7 +167,7 @@ int proc_run_within(const char *const *argv, unsigned timeout_s, char *out, size
 		return r;
 	if (out)
 		read_output(out_fd, out, size);
-	return status ? report_failure(name, err_fd, err) : 0;
+	return status ? report_failure(name, false, err_fd, err) : 0;
 }
 
 int proc_run(const char *const *argv, char *out, size_t size, struct err *err)
@@ -199,7 +201,7 @@ int proc_capture(const char *const *argv, const struct proc_limits *limits, char
 		return err_set(err, ERR_TOO_BIG, "%s has printed more than %zu bytes", name, limits->max_output);
 	if (output)
 		read_output(out_fd, *output, size + 1);
-	return status ? report_failure(name, err_fd, err) : 0;
+	return status ? report_failure(name, limits->is_internal, err_fd, err) : 0;
 }
 
 int proc_detach(int *ready_fd, struct err *err)

@@ -45,6 +45,7 @@ struct proc_limits {
 	unsigned timeout_s; /* then its process group is killed; 0: none */
 	size_t max_output;  /* more is an error */
 	char *variable;	    /* NAME=VALUE to add to its environment; may be NULL */
+	bool is_internal;   /* the user does not know the program, so its errors are given without its name */
 };
 /* The same within limits.  *@output (may be NULL) receives the standard output; mem_free() it in any case. */
 int proc_capture(const char *const *argv, const struct proc_limits *limits, char **output, struct err *err);

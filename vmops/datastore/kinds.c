@@ -142,16 +142,6 @@ static void check(const struct vm_env *env, struct vm_datastores *all, const cha
 		ask_daemons(env, all, d->mountpoint);
 }
 
-/* The program's message has the device and the cause, and its name would mean nothing to the user. */
-static void drop_program_name(struct err *err)
-{
-	static const char prefix[] = "vmfs-fuse failed: ";
-	const size_t n = strlen(prefix);
-
-	if (err && strncmp(err->msg, prefix, n) == 0)
-		memmove(err->msg, err->msg + n, strlen(err->msg + n) + 1);
-}
-
 static int mount_volume(const struct vm_env *env, const struct vm_datastore *entry, enum vm_mount_mode mode,
 			struct err *err)
 {
@@ -171,12 +161,9 @@ static int mount_volume(const struct vm_env *env, const struct vm_datastore *ent
 				     entry->mountpoint,
 				     NULL };
 	MEM_AUTO char *secret = bio_url_take_secret(device);
-	const struct proc_limits limits = { .timeout_s = PROC_TIMEOUT_S, .variable = secret };
-	const int r = proc_capture(argv, &limits, NULL, err);
+	const struct proc_limits limits = { .timeout_s = PROC_TIMEOUT_S, .variable = secret, .is_internal = true };
 
-	if (r)
-		drop_program_name(err);
-	return r;
+	return proc_capture(argv, &limits, NULL, err);
 }
 
 static int unmount_volume(const struct vm_env *env, const struct vm_datastore_state *d, struct err *err)
