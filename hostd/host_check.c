@@ -61,7 +61,7 @@ static void check_qemu(struct vm_call *c)
 		vm_finding(c, VM_VERDICT_ERROR, "QEMU", "install the package qemu-system-x86", "%s", err.msg);
 		return;
 	}
-	vm_finding(c, VM_VERDICT_OK, "QEMU", NULL, "the newest CPU model that this host supports is %s", model);
+	vm_finding(c, VM_VERDICT_OK, "CPU model", NULL, "the newest that this host supports is %s", model);
 	if (hv_confinement_probe(vm_confined_uid(), &err))
 		vm_finding(c, VM_VERDICT_ERROR, "QEMU", "correct its permissions, or take its directory out of PATH",
 			   "no VM can start: %s", err.msg);
