@@ -25,8 +25,9 @@ static int ask_for_root(const struct nas_url *url, struct nas_export *export, st
 		r = nas_explain(c, r, "cannot mount; check the address, and that the server offers NFS 3 over TCP",
 				err);
 	else if (r)
-		r = err_sys(err, -r, "the server does not export %s to this host with NFS 3; check its exports",
-			    url->path);
+		r = err_set(err, r == -ENOENT ? ERR_NOT_FOUND : ERR_ACCESS,
+			    "the server does not export %s to this host with NFS 3 (%s); check its exports", url->path,
+			    strerror(-r));
 	nas_connection_free(c);
 	return r;
 }
