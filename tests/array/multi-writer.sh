@@ -62,12 +62,14 @@ unshare_disk a
 
 echo "another host overtakes the first writer at each of its steps"
 for delay in 0 0.15 0.3 0.45 0.6 0.75 0.9; do
+	before=$(content_id)
 	array delay host=a ops=read,write,ats by=0.03 count=1000
 	share a &
 	sleep $delay
 	share b
 	array heal
 	wait $!
+	[ "$(content_id)" != "$before" ] || fail "the disk has kept its content ID"
 	for host in a b; do unshare_disk $host; done
 done
 

@@ -17,7 +17,7 @@ PATH=/run/qemu13/bin:$PATH
 lab_hosts 2
 on 1 hv cluster create ds --address 192.0.2.1 --cpu-model Westmere
 on 1 hv cluster set --host-failures 0
-for vm in early late offline; do tiny_vm $vm idle; done
+for vm in early late offline alias; do tiny_vm $vm idle; done
 
 step "a VM from before the older host has joined is kept off it, and the errors say why"
 on 1 hv start early
@@ -40,7 +40,9 @@ on 1 hv migrate late host2
 on 1 hv migrate late host1
 
 step "the older host also counts while it is off, and for an alias"
-on 1 hv set offline lunette.machineType=pc
+on 1 hv set alias lunette.machineType=pc
 power_off 2
-await on 1 hv start offline
-type_is offline "$OLD"
+for vm in offline alias; do
+	await on 1 hv start $vm
+	type_is $vm "$OLD"
+done
