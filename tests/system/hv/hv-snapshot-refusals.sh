@@ -410,6 +410,21 @@ write_disk "$DATA.vmdk"
 hv snapshot revert "$VMX" "$id" 2>&1 | grep 'memory is not restored'
 equal "$(field "$VMX" .state)" off
 
+echo "the delta disks of two branches are merged when the last snapshot goes"
+for state in off on; do
+	new_vm "branches-$state"
+	hv snapshot revert "$VMX" 1
+	write_disk "$(field "$VMX" '.drives[1].path')"
+	vdisk convert "$(field "$VMX" '.drives[1].path')" "$T/$state.raw"
+	[ $state = off ] || hv start "$VMX"
+	hv snapshot delete "$VMX" 1 2>&1 | grep 'needs consolidation'
+	hv snapshot delete "$VMX" 2
+	equal "$(hv snapshot list --json "$VMX" | jq .needs_consolidation)" false
+	equal "$(field "$VMX" '.drives[1].path')" "$DATA.vmdk"
+	[ $state = off ] || hv stop --hard "$VMX"
+	cmp "$T/$state.raw" "$DATA-flat.vmdk"
+done
+
 echo "a chain that is too long for ESXi gets a warning"
 hv create long -d "$T" -m 16 --disk 1M:thin
 for _ in {1..31}; do hv snapshot create "$T/long/long.vmx" 2>>"$T/warnings"; done

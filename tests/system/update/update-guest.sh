@@ -17,14 +17,16 @@ offer()
 	guest_sh debian "echo $(tar -C "$T" -cz repository | base64 -w 0) | base64 -d | tar -C /srv -xz"
 }
 
-# runs_version VERSION [SNAPSHOT]: healthy, and with no other snapshot.
+# runs_version VERSION [SNAPSHOT]: healthy, and with no other snapshot.  A failed update's branch keeps a delta disk.
 runs_version()
 {
+	local unmerged=${2:+true}
+
 	await has debian .agent true
 	equal "$(guest_sh debian 'cat /opt/demo /etc/healthy' | xargs)" "$1 yes"
 	equal "$(hv snapshot list --json debian |
 		jq -r '"\([.snapshots[].name] | join(",")) \(.needs_consolidation)"')" \
-		"${2:-} false"
+		"${2:-} ${unmerged:-false}"
 }
 
 boot_id()
@@ -62,7 +64,8 @@ echo "a patch that breaks the health check"
 offer 3 'rm /etc/healthy'
 refused 1 'rolled back: health check.*No such file' hv update guest remediate debian "${HEALTH[@]}"
 runs_version 2 'Failed update'
-hv snapshot delete-all debian
+hv snapshot delete debian 'Failed update'
+runs_version 2
 equal "$(hv update status --json | jq -r '.guests[0].compliance')" non-compliant
 
 echo "user-supplied commands, and a rollback with memory"

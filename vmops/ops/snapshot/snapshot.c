@@ -612,33 +612,49 @@ static int op_rename(struct vm_call *c)
 
 /* ---- delete ---- */
 
+static int consolidate(struct session *s, bool forgotten)
+{
+	MEM_AUTO char *held = NULL;
+	const int r = snap_vm_consolidate(s->vm, &s->p, forgotten, &held, s->c->err);
+
+	if (!r && held)
+		vm_warn(s->c, "%s stays, with its delta disks: other disks read it", held);
+	return r;
+}
+
+static void warn_unmerged(struct vm_call *c, const char *reason)
+{
+	vm_warn(c, "the snapshot is deleted, but the VM needs consolidation: %s", reason);
+}
+
+/* The deletion of a snapshot with two branches leaves their delta disks.  They are merged when the last one goes. */
+static void merge_leftovers(struct session *s)
+{
+	if (snap_vm_count(s->vm) || !consolidate(s, false))
+		return;
+	warn_unmerged(s->c, s->c->err->msg);
+	err_clear(s->c->err);
+}
+
 static int op_delete(struct vm_call *c)
 {
 	struct session s;
+	bool is_users;
 	int r;
 
 	open_session(&s, c);
 	r = open_for_merge(&s);
 	s.p.may_be_gone = js_flag(c->args, "if_there");
-	if (!r && !is_temporary_or_gone(s.vm, wanted_id(c)))
+	is_users = !r && !is_temporary_or_gone(s.vm, wanted_id(c));
+	if (is_users)
 		r = check_deltas_unshared(c, ALL_OWN_DELTAS);
 	if (!r)
 		r = snap_vm_delete(s.vm, wanted_id(c), &s.p, c->err);
 	if (!r && snap_vm_why_unmerged(s.vm))
-		vm_warn(c, "the snapshot is deleted, but the VM needs consolidation: %s", snap_vm_why_unmerged(s.vm));
+		warn_unmerged(c, snap_vm_why_unmerged(s.vm));
+	else if (!r && is_users)
+		merge_leftovers(&s);
 	return finish(&s, r);
-}
-
-static int consolidate(struct session *s, bool forgotten)
-{
-	char *held = NULL;
-	int r = snap_vm_consolidate(s->vm, &s->p, forgotten, &held, s->c->err);
-
-	if (!r && held)
-		vm_warn(s->c, "%s stays, with its delta disks: other disks read it", held);
-	if (!r)
-		mem_free(held);
-	return r;
 }
 
 static int op_consolidate(struct vm_call *c)
