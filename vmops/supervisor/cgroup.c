@@ -71,6 +71,11 @@ static int put(const char *dir, const char *file, uint64_t value, const char *if
 	return put_text(dir, file, value ? text : if_zero, err);
 }
 
+static bool is_v2(void)
+{
+	return !access(ROOT "/cgroup.controllers", F_OK);
+}
+
 static char *own_v1_cgroup(char path[PATH_MAX], const char *controller)
 {
 	char text[8192], *lines = read_text("/proc/self/cgroup", text, sizeof(text)), *line, *names, *name;
@@ -99,31 +104,50 @@ static void remove_stale(const char *parent)
 			(void)rmdir(path_format(path, "%s/%s", parent, json_string_value(name)));
 }
 
+static int find_scope(const struct cgroups *g, char dir[PATH_MAX], struct err *err)
+{
+	char text[8192];
+	const char *own = strstr(read_text("/proc/self/cgroup", text, sizeof(text)), "0::/");
+	const char *unit = own ? strstr(own, g->scope) : NULL;
+
+	if (!*g->scope || !unit)
+		return err_set(err, ERR_GONE, "the VM has no systemd scope");
+	path_format(dir, ROOT "%.*s%s", (int)(unit - own) - 3, own + 3, g->scope);
+	return 0;
+}
+
+/* A cgroup that passes controllers on cannot have processes, so the supervisor moves down before it starts any. */
+static int move_below_scope(const struct cgroups *g, struct err *err)
+{
+	char scope[PATH_MAX], path[PATH_MAX];
+	const int r = find_scope(g, scope, err);
+
+	if (r)
+		return r;
+	(void)mkdir(path_format(path, "%s/supervisor", scope), 0755);
+	return put_text(path, "cgroup.procs", "0", err);
+}
+
 void cgroups_enter_scope(struct cgroups *g, const char *vmx)
 {
 	char name[PATH_MAX];
 	struct err err;
 
-	if (scope_is_available() &&
-	    scope_enter("vm", vm_file(name, path_basename(vmx), 0, ""), SLICE, g->scope, &err)) {
+	if (!scope_is_available())
+		return;
+	if (scope_enter("vm", vm_file(name, path_basename(vmx), 0, ""), SLICE, g->scope, &err)) {
 		log_warn("hv", "%s", err.msg);
 		*g->scope = '\0';
+	} else if (is_v2() && move_below_scope(g, &err)) {
+		log_warn("hv", "%s", err.msg);
 	}
 }
 
-/* A cgroup that passes controllers on cannot have processes, so the supervisor moves down as well. */
 static int create_in_scope(struct cgroups *g, struct err *err)
 {
-	char text[8192], scope[PATH_MAX], path[PATH_MAX];
-	const char *own = strstr(read_text("/proc/self/cgroup", text, sizeof(text)), "0::/");
-	const char *unit = own ? strstr(own, g->scope) : NULL;
-	int r;
+	char scope[PATH_MAX], path[PATH_MAX];
+	int r = find_scope(g, scope, err);
 
-	if (!*g->scope || !unit)
-		return err_set(err, ERR_GONE, "the VM has no systemd scope");
-	path_format(scope, ROOT "%.*s%s", (int)(unit - own) - 3, own + 3, g->scope);
-	(void)mkdir(path_format(path, "%s/supervisor", scope), 0755);
-	r = put_text(path, "cgroup.procs", "0", err);
 	if (!r)
 		r = put_text(scope, "cgroup.subtree_control", "+cpu +memory", err);
 	if (!r && mkdir(path_format(path, "%s/vm", scope), 0755) && errno != EEXIST)
@@ -309,7 +333,7 @@ int cgroups_apply(struct cgroups *g, const struct hv_machine *m, struct err *err
 
 	(void)entitlement_of(g, &is_entitled);
 	pthread_mutex_lock(&mutex);
-	g->v2 = !access(ROOT "/cgroup.controllers", F_OK);
+	g->v2 = is_v2();
 	g->cpu = m->cpu;
 	g->cpu.shares = m->cpu.shares ?: 1000ull * m->cpus;
 	if (g->v2 || is_entitled || g->dir[CPU] || is_set(&m->cpu))
@@ -317,10 +341,13 @@ int cgroups_apply(struct cgroups *g, const struct hv_machine *m, struct err *err
 	if (!r && (g->v2 || is_entitled || g->dir[MEMORY] || is_set(&m->memory)))
 		r = set_up_memory(g, m, err);
 	pthread_mutex_unlock(&mutex);
-	if (!r || (!is_set(&m->cpu) && !is_set(&m->memory)))
-		return 0;
-	err_wrap(err, "cannot apply the sched.* settings; start the VM as root, or remove them");
-	return r;
+	if (r && (is_set(&m->cpu) || is_set(&m->memory))) {
+		err_wrap(err, "cannot apply the sched.* settings; start the VM as root, or remove them");
+		return r;
+	}
+	if (r && *g->scope)
+		log_warn("hv", "the VM runs without its default shares: %s", err->msg);
+	return 0;
 }
 
 int cgroups_open(const struct cgroups *g, int fd[2], struct err *err)

@@ -149,6 +149,12 @@ equal "$(box "$CGROUP; cat cpu.max")" 'max 100000'
 await box_succeeds 'sleep 10; hv status small | grep "^State: *off"'
 equal "$(box "dd if=$DS/small/data-flat.vmdk bs=1M skip=1 count=1 status=none | head -n 1")" 'reached VLANs: 10'
 od -An -v -tx1 "$T/frames" | tr -d '\n' | grep -c '81 00 00 0a 08 06' || fail "no tagged ARP request on the uplink"
+
+step "a guest without settings gets the limit of its pool"
+box "hv set small sched.cpu.shares= sched.cpu.max= sched.mem.min= sched.mem.max=
+	hv pool add slow --cpu-limit 300; hv pool put slow small; hv start small"
+await box_succeeds "$CGROUP; grep '^[1-9]' cpu.max"
+box hv stop --hard small
 SETTINGS=$(settings)
 
 step "the host's own address on a VLAN"
