@@ -121,6 +121,8 @@ log_in()
 
 power_off()
 {
+	# An attempt to unmount these fails only if a process happens to use them.
+	equal "$(box systemctl show -P DefaultDependencies {var,root,state,boot-medium}.mount | xargs)" 'no no no no'
 	box systemctl poweroff || true
 	wait "${QEMU[BOX]}"
 	! grep -a 'Failed unmounting' "$T/serial$BOX" || fail "a shutdown was not clean"
