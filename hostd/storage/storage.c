@@ -24,13 +24,13 @@ int vm_run_vmfs(struct vm_call *c, const char *const *words, const struct proc_l
 	MEM_AUTO char *program = proc_find_helper("vmfs", LUNETTE_BINDIR), *output = NULL;
 	const char *argv[MAX_WORDS] = { program ?: "vmfs", words[0], "--json", "--control-dir",
 					c->env->control_dirs[0] };
+	struct proc_limits bounded = *limits;
 	int r;
 
+	bounded.max_output = MAX_OUTPUT_BYTES;
 	for (size_t i = 1; words[i]; i++)
 		argv[4 + i] = words[i];
-	r = proc_capture(argv,
-			 &(struct proc_limits){ limits->input, limits->timeout_s, MAX_OUTPUT_BYTES, limits->variable },
-			 &output, c->err);
+	r = proc_capture(argv, &bounded, &output, c->err);
 	if (result)
 		*result = json_loads(output ?: "", 0, NULL);
 	return r;
