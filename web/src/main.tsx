@@ -144,6 +144,8 @@ function useRemoval(page: Page, id: string | undefined, known?: Inventory): bool
   useEffect(() => {
     if (!gone) return;
     const timer = setTimeout(() => {
+      // The user may have left already: the address changes before this effect is cleaned up.
+      if (readRoute()[1] !== gone.id) return;
       location.replace(link(page.list!));
       notify(`${gone.name} is no longer in the inventory.`, "warning");
     }, REMOVAL_MS);

@@ -158,6 +158,18 @@ async function followRenames() {
   await node("one").waitFor({ state: "detached" });
   await heading("Virtual machines");
   await see("two is no longer in the inventory");
+
+  // A new address that the page has not followed yet stays, although the VM that is still shown goes.
+  const { uid } = hv("create", "left", "--dir", "ds", "-m", "16", "--register");
+  await node("left").click();
+  await heading("left");
+  await page.evaluate(() => history.replaceState(history.state, "", "#/tags"));
+  hv("delete", uid);
+  await node("left").waitFor({ state: "detached" });
+  await page.waitForTimeout(3000);
+  assert.equal(await page.evaluate(() => location.hash), "#/tags");
+  await page.goto(`${URL}#/vms`);
+  await heading("Virtual machines");
 }
 
 /** A job keeps its patterns, its lost VM, and the VMs whose names look like patterns or lists. */
