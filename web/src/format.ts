@@ -18,6 +18,17 @@ export function link(...parts: string[]): string {
   return `#/${parts.map(encodeURIComponent).join("/")}`;
 }
 
+export function readRoute(): string[] {
+  try {
+    return location.hash.slice(2).split("/").map(decodeURIComponent);
+  } catch {
+    return [""];
+  }
+}
+
+/** Code that changes the address after a wait asks this first, because the user may have gone elsewhere. */
+export const isAt = (address: string): boolean => link(...readRoute()) === address;
+
 export function duration(seconds: number): string {
   const [amount, unit] =
     seconds < 3600

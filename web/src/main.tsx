@@ -18,7 +18,7 @@ import {
 } from "./api";
 import { ContextMenu } from "./context-menu";
 import { Dialogs } from "./dialog";
-import { link } from "./format";
+import { isAt, link, readRoute } from "./format";
 import { follow, type Inventory, inventory, type PageProps } from "./inventory";
 import { AccountsPage } from "./pages/accounts";
 import { EventsPage, TaskPane, TasksPage } from "./pages/activity";
@@ -99,13 +99,6 @@ const pages: Page[] = [
   { id: "backup", needs: "backup.files", view: BackupFilesPage },
 ];
 
-function readRoute(): string[] {
-  try {
-    return location.hash.slice(2).split("/").map(decodeURIComponent);
-  } catch {
-    return [""];
-  }
-}
 const route = new Store(readRoute());
 
 /** Marks the entry of the history, so that a dialog can recognize a return to it. */
@@ -125,7 +118,7 @@ function useRoute(known?: Inventory): { path: string[]; name?: string } {
   const path = object?.id && object.id !== ref ? [kind, object.id, ...rest] : given;
   if (object?.id) resolved.current = path;
   useLayoutEffect(() => {
-    if (path === given || link(...readRoute()) !== link(...given)) return;
+    if (path === given || !isAt(link(...given))) return;
     markVisited(link(...path));
     route.set(path);
   });

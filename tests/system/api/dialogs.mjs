@@ -133,6 +133,19 @@ async function selectInTree() {
   await main.getByRole("heading", { name: "Virtual machines" }).waitFor();
 }
 
+async function leaveFolderDuringRemoval() {
+  hv("folder", "add", "slow");
+  await node("slow").click();
+  await button("Remove").click();
+  const held = await hold("*/folder.remove", () => button("Remove", dialog).click());
+  await page.keyboard.press("Escape");
+  await go("Events");
+  await held.continue();
+  await node("slow").waitFor({ state: "detached" });
+  await page.waitForTimeout(2000);
+  assert.match(page.url(), /#\/events$/);
+}
+
 async function findByTag() {
   hv("tag", "category", "add", "env");
   for (const [tag, vm] of Object.entries({ prod: "c1", "prod-eu": "c2", preprod: "t0" })) {
@@ -371,6 +384,7 @@ await test(async () => {
     deleteMany,
     shutDownAndRestart,
     selectInTree,
+    leaveFolderDuringRemoval,
     findByTag,
     loseAnswers,
     editDevices,

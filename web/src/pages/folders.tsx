@@ -2,6 +2,7 @@
 // The actions on folders of VMs, and the fields that choose them.
 import { run } from "../api";
 import { ask, Several, Text } from "../dialog";
+import { isAt } from "../format";
 import { describeVms, inventory as current, type ObjectProps, refOf, type Vm } from "../inventory";
 import { folderLink, parentFolder } from "../nodes";
 import { Action } from "../widgets";
@@ -38,7 +39,6 @@ const join = (parent: string | undefined, name: string): string => (parent ? `${
 
 /** The top level has the empty name. */
 export function FolderActions({ name, inventory }: ObjectProps) {
-  const isShown = location.hash === folderLink(name);
   const add = () =>
     ask({
       title: name ? `New folder in ${name}` : "New folder",
@@ -59,7 +59,7 @@ export function FolderActions({ name, inventory }: ObjectProps) {
       async submit(values) {
         const to = join(values.folder, values.name);
         await run("folder.rename", { name, to });
-        if (isShown) location.hash = folderLink(to);
+        if (isAt(folderLink(name))) location.hash = folderLink(to);
       },
     });
   const remove = () =>
@@ -70,7 +70,7 @@ export function FolderActions({ name, inventory }: ObjectProps) {
       body: <p>The folder has no VMs.</p>,
       async submit() {
         await run("folder.remove", { name });
-        if (isShown) location.replace(folderLink(parentFolder(name)));
+        if (isAt(folderLink(name))) location.replace(folderLink(parentFolder(name)));
       },
     });
   const hasVms = inventory.vms.some((vm) => isBelow(vm.folder, name));

@@ -15,7 +15,7 @@ import {
   Text,
   type Values,
 } from "../dialog";
-import { GIB, link, MIB, size } from "../format";
+import { GIB, isAt, link, MIB, size } from "../format";
 import { type Inventory, nameOf, type PageProps } from "../inventory";
 import { parentFolder } from "../nodes";
 import { Table } from "../table";
@@ -311,7 +311,7 @@ function usePool(pools: Pool[] | undefined, addressed: string): Pool | undefined
     pools?.find(({ name }) => name === addressed);
   shown.current.id = pool?.id;
   useEffect(() => {
-    if (pool && pool.name !== addressed) location.replace(poolLink(pool.name));
+    if (pool && pool.name !== addressed && isAt(poolLink(addressed))) location.replace(poolLink(pool.name));
   }, [pool?.name, addressed]);
   return pool;
 }
