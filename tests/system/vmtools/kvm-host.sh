@@ -28,7 +28,7 @@ ln -s /proc/self/fd /dev/fd
 exec > >(cat) 2>&1 # no progress bars
 for dir in run tmp var; do mount -t tmpfs -o mode=755 $dir /$dir; done
 mkdir /var/lib /dev/shm /run/ds
-modprobe -d /kernel -a bridge tun kvm_amd
+modprobe -d /kernel -a bridge tun nf_tables kvm_amd
 ip link add br0 up type bridge
 ip address add 203.0.113.254/24 dev br0
 vmfs-fuse -o rw /dev/vda /run/ds

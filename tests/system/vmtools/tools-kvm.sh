@@ -6,7 +6,7 @@
 # shellcheck source=tests/system/vmtools/guest-lib.sh
 . "$(dirname "$0")/guest-lib.sh"
 HOST_SCRIPT=$(dirname "$0")/kvm-host.sh
-HOST_PROGRAMS=(debugfs jq ping)
+HOST_PROGRAMS=(debugfs jq nft ping)
 HOST_CPU=(-cpu 'Westmere,vendor=AuthenticAMD,+svm,+npt')
 
 # The host's disk becomes a datastore.  OVMF can abort the emulator, so the guest's own kernel is booted directly.
