@@ -12,6 +12,7 @@ SIZE = 400 << 30
 CUT = 100 << 30
 OPEN_ORPHANS = 40  # these prolong the recovery
 LATENCY = 0.005
+MAX_LATENCY_SECONDS = 30
 
 PREPARE = f"""
 orphans = []
@@ -78,7 +79,8 @@ class Deletion:
         return not mount.doomed
 
     def survive(self, survivors, first_line):
-        """The recovering host gets the file's lock first, and the other one takes it from there."""
+        """The recovering host usually gets the file's lock first, and the other one takes it from there.  Otherwise it
+        waits while the other one frees the whole file, which would take minutes with latency."""
         def recoverers():
             lines = [line for line in self.lab.lines[first_line:] if "marked and fenced" in line]
             return [mount for mount in survivors if mount.doomed or any(f" {mount.name}: " in line for line in lines)]
@@ -87,7 +89,7 @@ class Deletion:
         recoverer = recoverers()[0]
         threads = [self.lab.spawn(self.use, mount, TOUCH if mount is recoverer else self.meanwhile)
                    for mount in survivors]
-        threads[survivors.index(recoverer)].join()
+        threads[survivors.index(recoverer)].join(MAX_LATENCY_SECONDS)
         time.sleep(2 * BEAT)
         self.lab.array("set", latency=0.0)
         for thread in threads:
