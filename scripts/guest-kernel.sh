@@ -58,3 +58,17 @@ add_modules()
 		done
 	done
 }
+
+# add_libraries ROOT PROGRAM...: copies what the programs load.  A guest has no ld.so.cache, so the libraries from
+# outside the loader's default directories go to /lib.
+add_libraries()
+{
+	local root=$1 library place
+
+	shift
+	{ ldd "$@" 2>/dev/null || true; } | grep -oP '/\S+(?= \(0x)' | sort -u | while read -r library; do
+		place=$root$library
+		[[ $library = /lib* || $library = /usr/lib* ]] || place=$root/lib/$(basename "$library")
+		[ -e "$place" ] || install -D "$library" "$place"
+	done
+}

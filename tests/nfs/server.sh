@@ -62,7 +62,7 @@ kernel_create()
 	add_modules kernel root/modules virtio_pci virtio_blk virtio_net nfsd
 	cp "$(command -v busybox)" "${programs[@]}" root/bin
 	cp /etc/{netconfig,protocols,services,rpc} root/etc
-	ldd "${programs[@]}" | grep -o '/lib[^ ]*' | sort -u | xargs cp -L --parents -t root
+	add_libraries root "${programs[@]}"
 	printf '%s::/:/bin/false\n' root:x:0:0 _rpc:x:100:0 >root/etc/passwd
 	echo 'hosts: files' >root/etc/nsswitch.conf
 	for entry in "${EXPORTS[@]}"; do

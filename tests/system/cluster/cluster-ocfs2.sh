@@ -20,13 +20,13 @@ prepare_host() { name_initiator "$1"; }
 
 pack_tools()
 {
-	local tools=(/sbin/mount.ocfs2 /sbin/ocfs2_hb_ctl) libraries
+	local tools=(/sbin/mount.ocfs2 /sbin/ocfs2_hb_ctl)
 
 	dpkg-deb --fsys-tarfile "$(kernel_deb)" | tar -x -C "$LAB" --one-top-level=kernel --wildcards '*/modules.*' \
 		'*/kernel/fs/*' '*/kernel/lib/*' '*/kernel/crypto/*'
 	add_modules "$LAB/kernel" "$LAB/root/ocfs2" crc32c_generic ocfs2_stack_o2cb ocfs2
-	mapfile -t libraries < <(ldd "${tools[@]}" | grep -o '/[^ ]*\.so[^ ]*' | sort -u)
-	cp -L --parents "${tools[@]}" "${libraries[@]}" "$LAB/root"
+	cp -L --parents "${tools[@]}" "$LAB/root"
+	add_libraries "$LAB/root" "${tools[@]}"
 	tar -c -C "$LAB/root" -f "$LAB/tools.tar" .
 }
 
