@@ -105,6 +105,9 @@ power_off()
 # Runs before the daemon of a host starts.  Callers may replace it.
 prepare_host() { :; }
 
+# Runs when the daemon of a host answers.  Callers may replace it.
+hostd_started() { :; }
+
 network_up()
 {
 	on "$1" ip -batch - <<-END
@@ -156,6 +159,7 @@ start_hostd()
 		- "${LAB_OPTIONS[@]}" \
 		</dev/null >>"$LAB/host$1.log" 2>&1
 	await on "$1" hv host status
+	hostd_started "$1"
 }
 
 # unplug N NETWORK, plug N NETWORK

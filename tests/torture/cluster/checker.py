@@ -6,10 +6,9 @@ import re
 import threading
 import time
 
-from lab import Violation
+from lab import ON_SITE, Violation
 
 QUERY_DEADLINE = 45
-ON_SITE = bool(os.environ.get("LUNETTE_TORTURE_SITE"))
 HOST_MEMORY = (2880 if ON_SITE else 1536) << 20
 LAN = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../lib/lan.py"))
 FAULT_ALARMS = {"host-down", "datastore-lost", "network-down", "network-conflict", "resource-missing"}

@@ -7,7 +7,9 @@ import threading
 import time
 from dataclasses import dataclass
 
-COMMAND_LIMIT = 240
+ON_SITE = bool(os.environ.get("LUNETTE_TORTURE_SITE"))
+# An import or an evacuation reads every VM of the site, the latter several times.
+COMMAND_LIMIT = 900 if ON_SITE else 240
 
 
 def setting(name, default):

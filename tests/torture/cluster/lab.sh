@@ -35,6 +35,15 @@ prepare_host()
 	on "$1" sh -c "ip address add 198.18.0.$1/24 dev nas && ip link set nas up"
 }
 
+# Under systemd, the host's services weigh as much as all its VMs.  Here Linux gives each session an equal share, so a
+# daemon that has just become the coordinator of 500 VMs would have no CPU time left for queries.
+hostd_started()
+{
+	[ "$ON_SITE" ] || return 0
+	# shellcheck disable=SC2016
+	on "$1" sh -c 'echo -10 >"/proc/$(cat /run/hostd.pid)/autogroup"'
+}
+
 nfs_cluster()
 {
 	local n

@@ -6,9 +6,9 @@ import threading
 import time
 import traceback
 
-from checker import APART, HOST_MEMORY, ON_SITE, VM, Checker
+from checker import APART, HOST_MEMORY, VM, Checker
 from faults import FAULTS, some_vm
-from lab import Lab, Violation, setting
+from lab import ON_SITE, Lab, Violation, setting
 from operations import (OPERATIONS, STAMP_OFFSET, STORM_OPERATIONS, Client, copy_and_recreate, restore_instantly,
                         save_site)
 
