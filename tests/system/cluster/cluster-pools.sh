@@ -42,10 +42,13 @@ expect 3 ".pools[0].cpu.entitled_mhz | . <= $LIMIT and . >= 0.9 * $LIMIT" pool l
 
 step "a VM takes its part along"
 on 1 hv migrate a host3
-has_about a $((LIMIT / 2)) || fail "after the migration, a has $(granted a) MHz"
+# Its demand is low while it is paused, so it can have less until the next measurement.
+part=$(granted a)
+((LIMIT / 4 <= part && part <= LIMIT / 2 + 4)) || fail "after the migration, a has $part MHz"
+await has_about a $((LIMIT / 2))
 
 step "a host without its daemon keeps its part"
-has_about b $((LIMIT / 2)) || fail "b has taken the part of a"
+await has_about b $((LIMIT / 2))
 stop_hostd 2 KILL
 await shows 1 'any(.hosts[]; .state != "online")' cluster status
 on 1 hv start c --host host1
