@@ -173,9 +173,10 @@ int64_t vim_arg_time(const json_t *value, const char *path, int64_t absent)
 	return parse_time(vim_arg_text(value, path) ?: "", &seconds) ? seconds : absent;
 }
 
-/* The members that are read as numbers, and as times.  No type of the API has one of these names for other text. */
+/* The members that are read as numbers, and as times.  No request has one of these names for other text.  Their
+ * handlers check fileSize and capacityKb, which are flags in a search of a datastore. */
 #define NUMBER_MEMBERS                                                                                             \
-	"bootDelay bootRetryDelay busNumber capacityInBytes capacityInKB capacityKb controllerKey counterId "      \
+	"bootDelay bootRetryDelay busNumber capacityInBytes capacityInKB controllerKey counterId "                 \
 	"deviceKey diskId eventChainId groupId index installBootStopDelay intervalId limit lines maxCount "        \
 	"maxObjectUpdates maxObjects maxResults maxSample maxWaitSeconds memoryMB mtu newCapacityKb numCPUs "      \
 	"numCoresPerSocket numDisplays numPorts ownerId permissions pid pids reservation shares start startDelay " \

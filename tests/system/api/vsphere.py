@@ -3,6 +3,7 @@
 import fcntl
 import json
 import os
+import re
 import subprocess
 import unittest
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -157,6 +158,25 @@ class Operations(unittest.TestCase):
         tasks = [browser.Search("[ds] web") for _ in range(100)]
         self.assertIn("web.vmx", [file.path for file in done(tasks[0]).file])
         self.assertRaises(vmodl.fault.ManagedObjectNotFound, lambda: failed.info)
+
+    def test_search_with_every_flag(self) -> None:
+        kinds = vim.host.DatastoreBrowser
+        disks = kinds.VmDiskQuery(details=kinds.VmDiskQuery.Details(
+            diskType=True, capacityKb=True, hardwareVersion=False, controllerType=True, diskExtents=False, thin=True))
+        details = kinds.FileInfo.Details(fileType=True, fileSize=True, modification=True, fileOwner=False)
+        spec = kinds.SearchSpec(query=[disks], details=details, matchPattern=["web.vmdk"])
+        found = done(web.datastore[0].browser.Search("[ds] web", spec))
+        self.assertEqual([file.capacityKb for file in found.file], [disk_of(web).capacityInKB])
+
+    def test_invalid_capacity(self) -> None:
+        arguments = ('<name>[ds] invalid.vmdk</name><spec><diskType>thin</diskType><adapterType>lsiLogic</adapterType>'
+                     '<capacityKb>true</capacityKb></spec>')
+        reply = soap(soap_login("admin"), "CreateVirtualDisk_Task", "VirtualDiskManager",
+                     content.virtualDiskManager._moId, arguments)
+        task = re.search('type="Task">([^<]+)', reply.body.decode())
+        assert task
+        self.assertRaises(vmodl.fault.InvalidArgument, done, vim.Task(task[1], web._stub))
+        self.assertFalse((MNT / "invalid.vmdk").exists())
 
     def test_life_of_a_vm(self) -> None:
         vm = create("a <&> b", annotation="two\nlines")
