@@ -34,7 +34,7 @@ async function administrator() {
   await open("teams/web");
   await see("high shares");
   await button("Edit", card("Quota")).click();
-  await submit("Save", { vCPUs: 2, Memory: "0,5", Snapshots: 3, gold: true });
+  await submit("Save", { vCPUs: 2, Memory: "512,0", Snapshots: 3, gold: true });
   assert.deepEqual(pool().quota, { cpus: 2, memory_bytes: 2 ** 29, snapshots: 3, templates: ["gold"] });
   await see("0 of 3");
   await button("Edit", card("Quota")).click();
