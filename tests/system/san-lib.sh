@@ -145,6 +145,17 @@ tgt()
 	tgtadm -C "$TGT_ID" --lld iscsi "$@"
 }
 
+# tgt_delete OPTION...: deletes a LUN or a target.  tgtd refuses that while a command is in progress.
+tgt_delete()
+{
+	local error
+
+	until error=$(tgt --op delete "$@" 2>&1); do
+		[[ $error = *"still active"* ]] || fail "cannot delete $*: $error"
+		sleep 0.05
+	done
+}
+
 # start_tgt IMAGE...: a target with SCSI-2 reservations; $TGT, $PORT, $URL (its LUNs begin with 1).  TGT_PRELOAD
 # before it: a library that goes into it.
 start_tgt()

@@ -47,7 +47,7 @@ done
 # for a moment there is neither unit nor target, and the target says so
 echo before >"$T/mnt-1/f"
 sync "$T/mnt-1/f"
-tgt --op delete --mode target --tid 1 --force
+tgt_delete --mode target --tid 1 --force
 tgt --op new --mode target --tid 1 -T "$IQN:tgt"
 tgt --op bind --mode target --tid 1 -I ALL
 writes 1 &
@@ -59,10 +59,7 @@ wait "$WRITER"
 written 1
 equal "$(state 1)" ok "state"
 # the unit is gone; the other one isn't
-until tgt --op delete --mode logicalunit --tid 1 --lun 1 2>"$T/err"; do
-	grep -q "still active" "$T/err" || fail "cannot delete the LUN: $(cat "$T/err")"
-	sleep 0.05
-done
+tgt_delete --mode logicalunit --tid 1 --lun 1
 writes 1 &
 ends 1 $!
 writes 2
