@@ -7,13 +7,14 @@ import threading
 import time
 from dataclasses import dataclass
 
-ON_SITE = bool(os.environ.get("LUNETTE_TORTURE_SITE"))
-# An import or an evacuation reads every VM of the site, the latter several times.
-COMMAND_LIMIT = 900 if ON_SITE else 240
-
 
 def setting(name, default):
     return os.environ.get(f"LUNETTE_{name}", default)
+
+
+ON_SITE = bool(setting("TORTURE_SITE", ""))
+COMMAND_LIMIT = 240
+SCAN_LIMIT = 900 if ON_SITE else COMMAND_LIMIT  # for an import or an evacuation, which read every VM
 
 
 class Violation(Exception):
@@ -100,9 +101,9 @@ class Lab:
     def hv(self, host, *args, **options):
         return self.run(host, "hv", *args, "--json", **options)
 
-    def api(self, host, operation, /, **arguments):
+    def api(self, host, operation, limit=COMMAND_LIMIT, /, **arguments):
         reply = self.run(host, "curl", "-sSk", "--fail-with-body", "-u", "admin:secret", "-d", json.dumps(arguments),
-                         f"https://127.0.0.1:8443/api/call/{operation}")
+                         f"https://127.0.0.1:8443/api/call/{operation}", limit=limit)
         if reply.status == 22:
             error = reply.json["error"]
             reply.status, reply.error = 3 if error["class"] in ("BUSY", "REFUSED") else 1, error["desc"]

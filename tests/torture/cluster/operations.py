@@ -6,7 +6,7 @@ import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from lab import Violation
+from lab import SCAN_LIMIT, Violation
 
 serial = itertools.count(1)
 OPERATIONS = []
@@ -36,8 +36,8 @@ class Client:
                       self.vm.letter)
         return outcome
 
-    def hv(self, *args):
-        return self.log(f"hv {' '.join(args)}", lambda host: self.lab.hv(host, *args))
+    def hv(self, *args, **options):
+        return self.log(f"hv {' '.join(args)}", lambda host: self.lab.hv(host, *args, **options))
 
     def either(self, args, name, /, **arguments):
         """Runs a command through hv or the API."""
@@ -439,7 +439,7 @@ def evacuate(c):
     c.vm.datastore = None
     if not c.hv("move", c.name, "drain").ok:
         return
-    outcome = c.hv("datastore", "evacuate", "drain", "--to", "ds,ds2")
+    outcome = c.hv("datastore", "evacuate", "drain", "--to", "ds,ds2", limit=SCAN_LIMIT)
     for item in result_of(outcome).get("items", []):
         if outcome.ok and item["state"] in ("failed", "left"):
             raise Violation("M2", f"an evacuation has succeeded with {item}", c.vm.letter)
@@ -477,8 +477,8 @@ def import_and_delete(c):
     def run(host):
         certificate = c.lab.api(host, "host.certificate")
         return certificate if not certificate.ok else c.lab.api(
-            host, "import", source="esxi://127.0.0.1:8443", user="admin", password="secret", vms=[c.name], name=name,
-            fingerprint=certificate.json["sha1"], datastore="ds")
+            host, "import", SCAN_LIMIT, source="esxi://127.0.0.1:8443", user="admin", password="secret", vms=[c.name],
+            name=name, fingerprint=certificate.json["sha1"], datastore="ds")
 
     outcome = c.log(f"API import {name}", run)
     if outcome.ok and outcome.json["errors"] and not c.lab.fault:
