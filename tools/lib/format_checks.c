@@ -37,12 +37,12 @@ static int check_volume(struct cli *c, const char *device, struct vmfs_volume *v
 	int n = scan_hosts(vol, &hosts), r = EXIT_OK;
 
 	for (int i = 0; i < n && !r; i++) {
-		bool live = hosts[i].kind == LKM_HOST_LOCAL_LIVE;
+		bool live = lkm_runs_here(&hosts[i]);
 
 		if (hosts[i].kind == LKM_HOST_LOCAL_DEAD || (force && !live))
 			continue;
 		cli_error(c, "%s: heartbeat slot %u is in use (%s)%s; not formatted", device,
-			  hosts[i].slot, lkm_host_kind_to_str(hosts[i].kind),
+			  hosts[i].slot, lkm_host_kind_to_str(live ? LKM_HOST_LOCAL_LIVE : hosts[i].kind),
 			  live ? ": the volume is mounted on this host" : "");
 		r = EXIT_REFUSED;
 	}

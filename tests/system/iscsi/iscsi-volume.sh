@@ -63,6 +63,15 @@ if [ "$(id -u)" = 0 ] && [ -w /dev/fuse ]; then
 	status 0 "$FSCK" "$CHAP/0"
 	"$VMFS" get "$CHAP/0" /n "$T/n"
 	same "$T/f" "$T/n"
+
+	# --force does not format under a mount of this host, however that is fenced
+	for fence in file pr,allow_volatile_pr; do
+		host_mount a "$CHAP/0" "rw,fence=$fence"
+		status 3 "$VMFS" format --force "$CHAP/0"
+		says "the volume is mounted on this host"
+		same "$T/f" "$T/mnt-a/n"
+		host_unmount a
+	done
 fi
 
 # a target whose COMPARE AND WRITE says that it matched whatever is there: nothing is written to it
