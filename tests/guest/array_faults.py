@@ -141,10 +141,12 @@ def release_write(c):
     say("the late write has landed")
 
 
-def late_own(c, lio=""):
-    """A host loses the path of a delayed write, which the kernel repeats on the other.  Its next write must stay."""
+def late_own(c, two_groups=False):
+    """A host loses the path of a delayed write, which the kernel repeats on the other.  Its next write must stay.
+
+    If the paths are in two portal groups, that write waits until the lost path is back."""
     a, b = c.host.values()
-    begin(c, lio)
+    begin(c, "&& lio two_ports" if two_groups else "")
     a.sh(f"dd if=/dev/zero of={MOUNT}/disk bs=1M count=1 conv=fsync")
     before = c.slots()
     networks = {Path(session["devices"][0]["path"]).name: int(session["portal"].split(".")[1])
@@ -155,9 +157,14 @@ def late_own(c, lio=""):
         return len(busy) == 1 and busy
 
     hold_write(c, a, WRITE.format("NEW") + " && touch /tmp/written")
-    a.link(wait_for("the path of the write", only_busy_network)[0], False)
+    lost = wait_for("the path of the write", only_busy_network)[0]
+    a.link(lost, False)
     pause(30)
     release_write(c)
+    if two_groups:
+        a.until("grep 'I/O waits for a failed path' /tmp/vmfs.log")
+        a.fails("test -e /tmp/written")
+        a.link(lost, True)
     a.until("test -e /tmp/written")
     equal(b.sh(f"head -c 4096 {MOUNT}/disk | uniq"), "NEW\n", "the later write")
     equal(c.slots(), before, "hosts")
@@ -208,5 +215,5 @@ SCENARIOS = {
     "late_tas1": partial(late_write, tas=1),
     "late_closed": partial(late_write, tas=1, closed=True),
     "late_own": late_own,
-    "late_own_groups": partial(late_own, lio="&& lio two_ports"),
+    "late_own_groups": partial(late_own, two_groups=True),
 }
