@@ -28,6 +28,7 @@ static void file_close(struct bio_dev *dev)
 			pthread_mutex_destroy(&f->caw[i].mtx);
 		mem_free(f->caw[i].buf);
 	}
+	partition_maps_release(&f->maps);
 	sg_close(f->sg);
 	if (f->way_fd >= 0)
 		close(f->way_fd);
@@ -107,11 +108,11 @@ static int open_error(const char *path, int errnum, struct err *err)
 }
 
 /* Returns a descriptor or -errno; *created: the file is new. */
-static int open_fd(const char *path, const struct bio_open_params *p, bool is_block, bool *created)
+static int open_fd(const char *path, const struct bio_open_params *p, bool exclusive, bool *created)
 {
 	int flags = O_CLOEXEC | (p->flags & BIO_OPEN_RDWR ? O_RDWR : O_RDONLY), fd;
 
-	if (is_block && p->flags & BIO_OPEN_EXCL)
+	if (exclusive)
 		flags |= O_EXCL;
 	if (*created) {
 		fd = open(path, flags | O_CREAT | O_EXCL, 0666);
@@ -275,21 +276,25 @@ static int new_file_dev(int fd, const char *path, const struct bio_info *in, str
 
 /* Opens and fills @in; on failure nothing is left behind. */
 static int open_path(const char *path, const struct bio_open_params *p, struct bio_info *in,
-		     int *out_fd, bool *created, struct err *err)
+		     int *out_fd, struct partition_maps *maps, bool *created, struct err *err)
 {
 	bool rdwr = p->flags & BIO_OPEN_RDWR, direct = !(p->flags & BIO_OPEN_BUFFERED);
-	bool exists, is_block;
+	bool exists, exclusive;
 	struct stat st;
 	int fd, r;
 
 	exists = !stat(path, &st);      /* first: opening a FIFO would wait for its other end */
 	if (exists && !S_ISREG(st.st_mode) && !S_ISBLK(st.st_mode))
 		return err_set(err, ERR_INVALID, "%s: neither a file nor a block device", path);
-	is_block = exists && S_ISBLK(st.st_mode);
+	exclusive = exists && S_ISBLK(st.st_mode) && p->flags & BIO_OPEN_EXCL;
 	*created = !exists && p->flags & BIO_OPEN_CREATE;
-	fd = open_fd(path, p, is_block, created);
-	if (fd < 0)
+	fd = open_fd(path, p, exclusive, created);
+	if (fd == -EBUSY && exclusive && partition_maps_claim(st.st_rdev, maps))
+		fd = open_fd(path, p, false, created);
+	if (fd < 0) {
+		partition_maps_release(maps);
 		return open_error(path, -fd, err);
+	}
 	if (direct && fcntl(fd, F_SETFL, O_DIRECT))
 		direct = false;         /* not with this filesystem */
 	if (fstat(fd, &st))
@@ -309,6 +314,7 @@ static int open_path(const char *path, const struct bio_open_params *p, struct b
 		in->mem_align = 1;
 	in->far = file_far(fd);
 	if (r) {
+		partition_maps_release(maps);
 		close(fd);
 		if (*created)
 			unlink(path);
@@ -345,6 +351,7 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 	struct bio_info in = { .sector_size = p->sector_size, .optimal_io_bytes = 1u << 20,
 			       .read_only = !(p->flags & BIO_OPEN_RDWR),
 			       .atomic = BIO_ATOMIC_FILE_LOCK };
+	struct partition_maps maps = {};
 	struct file_dev *f = NULL;
 	bool created = false;
 	int fd = -1, r;
@@ -357,7 +364,7 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 		return iscsi_open(path, p, dev, err);
 	if (p->flags & BIO_OPEN_CREATE && !(p->flags & BIO_OPEN_RDWR))
 		return err_set(err, ERR_INVALID, "%s: a file can't be created read-only", path);
-	r = open_path(path, p, &in, &fd, &created, err);
+	r = open_path(path, p, &in, &fd, &maps, &created, err);
 	if (r)
 		return r;
 	r = new_file_dev(fd, path, &in, &f, err);
@@ -368,6 +375,7 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 	if (!r)
 		r = bio_budget_create(&f->dev, err);
 	if (r) {
+		partition_maps_release(&maps);
 		if (f)
 			file_close(&f->dev);
 		else
@@ -376,6 +384,7 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 			unlink(path);
 		return r;
 	}
+	f->maps = maps;
 	f->dev.how = *p;
 	f->dev.sends_zeroes = in.is_block_device && !in.zeroes_cheap;
 	*dev = &f->dev;

@@ -6,6 +6,7 @@
 #include <pthread.h>
 
 #include "blockio/dev.h"
+#include "blockio/engine/partition_maps.h"
 
 #define CAW_SLOTS 16
 
@@ -15,6 +16,7 @@ struct file_dev {
 	struct bio_dev dev;
 	int fd;
 	int way_fd;                     /* a loop device: what is beneath it, once claimed; else -1 */
+	struct partition_maps maps;     /* BIO_OPEN_EXCL has claimed these in place of @fd */
 	struct sg_lun *sg;              /* owned; a block device that speaks SCSI, or NULL */
 	struct err no_sg;               /* why a disk has no @sg; empty for files and loop devices */
 	atomic_bool no_punch;           /* the filesystem has refused to punch holes */

@@ -370,6 +370,29 @@ def outage(c, version=5):
     rest(c)
 
 
+def reformat(c):
+    """A multipath LUN with a map of its partition can be formatted, unless something uses that map."""
+    a = c.host[1]
+    c.make(5)
+    part = "$(ls /dev/mapper/*-part1)"
+    map_partition = "kpartx -a -p -part %s; udevadm settle; test -b /dev/mapper/*-part1" % a.dev
+    format_again = "mkfs.vmfs --force -L again "
+    a.until(map_partition)
+    a.fails(format_again + a.paths[0], "is in use")
+    a.sh("dmsetup create --noudevsync --noudevrules user --table \"0 8 linear %s 0\"" % part)
+    a.fails(format_again + a.dev, "is in use")
+    a.sh("udevadm settle && dmsetup remove --retry --noudevsync user")
+    for device in a.dev, part:
+        a.sh("mkdir -p {0}; vmfs-fuse -o rw {1} {0}".format(MOUNT, device))
+        a.fails(format_again + a.dev, "mounted")
+        a.sh("vmfs-fuse -u " + MOUNT)
+    equal(json.loads(a.sh("vmfs info --json " + a.dev))["label"], "guests", "label after the refusals")
+    a.until(map_partition)
+    a.sh(format_again + a.dev)
+    equal(json.loads(a.sh("vmfs info --json " + a.dev))["label"], "again", "label")
+    c.clean(a)
+
+
 def enlarge(c):
     c.target.qmp("block_resize", device="disk0", size=os.path.getsize(c.lun) + (1 << 30))
     c.target.until("test $(blockdev --getsize64 /dev/vda) = %d" % os.path.getsize(c.lun))
@@ -536,7 +559,7 @@ SCENARIOS = {"devices": devices, "reserve": reserve, "fence_busy": fence_busy, "
              "blink": blink, "stall": stall, "reset": reset, "path": path, "outage": outage, "grow": grow,
              "kill6": lambda c: kill(c, 6), "back6": back, "outage6": lambda c: outage(c, 6),
              "torture": torture, "watchdog": watchdog, "late_path": late_path, "guide": guide,
-             "grow_partition": grow_partition, **array_faults.SCENARIOS}
+             "grow_partition": grow_partition, "reformat": reformat, **array_faults.SCENARIOS}
 ALONE = ["restart", "back", "back6"]     # these go on where the one before them ended
 FRESH = ["guide", *array_faults.SCENARIOS]       # these start the guests themselves
 DEFAULT = ["devices", "fence_busy", "fence_reopen", "crowd", "kill"]
