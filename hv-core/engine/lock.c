@@ -134,7 +134,11 @@ int hv_lock_take(const char *vmx_path, struct hv_lock **out, struct err *err)
 
 int hv_lock_take_for_run(const char *vmx_path, struct hv_lock **out, struct err *err)
 {
-	return take(vmx_path, false, out, err);
+	const int rc = take(vmx_path, false, out, err);
+
+	if (rc == -EBUSY && !hv_lock_is_for_run(vmx_path))
+		return err_set(err, ERR_BUSY, "another command is using %s; try again when it has ended", vmx_path);
+	return rc;
 }
 
 bool hv_lock_is_for_run(const char *vmx_path)

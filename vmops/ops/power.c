@@ -31,18 +31,15 @@ static int start_overlay(struct vm_call *c, json_t *options)
 	return vm_run_step(c, "start", json_incref(options));
 }
 
-/* A change to a VM that is off holds its lock, too. */
-static int await_change(struct vm_call *c, const struct hv_machine *m)
+/* A change to a VM that is off holds the VM's lock, too. */
+static bool is_being_changed(const struct vm_call *c, const struct hv_machine *m)
 {
 	enum hv_power power;
 	char path[PATH_MAX];
-	int r = 0;
 
-	if (!access(path_format(path, "%s" CHANGE_LOCK_SUFFIX, c->vmx), F_OK) && !hv_power_state(m, &power, NULL) &&
-	    power == HV_POWER_ON)
-		r = vm_lock_changes(c);
-	vm_unlock_changes(c);
-	return r;
+	if (access(path_format(path, "%s" CHANGE_LOCK_SUFFIX, c->vmx), F_OK))
+		return false;
+	return !hv_power_state(m, &power, NULL) && power == HV_POWER_ON;
 }
 
 static int check_start(struct vm_call *c, const struct hv_machine *m)
@@ -70,37 +67,26 @@ static int check_start(struct vm_call *c, const struct hv_machine *m)
 		r = vm_instant_check(c);
 	if (!r && !progress_report(c->progress, "start", 0, 0, ""))
 		r = err_set(c->err, ERR_INTERRUPTED, "cancelled");
-	if (r)
-		return r;
-	return await_change(c, m);
+	return r;
 }
 
-static int op_start(struct vm_call *c)
+static int check_not_supervised(struct vm_call *c)
 {
-	json_auto_t *options = json_deep_copy(c->args), *utf8 = json_string(c->vmx);
-	MACHINE_AUTO struct hv_machine *m = NULL;
+	if (vm_is_supervised(c->env, c->vmx))
+		return err_set(c->err, ERR_BUSY, "%s: the VM is already running", c->vmx);
+	return 0;
+}
+
+static int start_supervisor(struct vm_call *c, const struct hv_machine *m)
+{
+	json_auto_t *options = json_deep_copy(c->args);
 	CTL_AUTO struct ctl_client *sv = NULL;
 	FD_AUTO int admission = -1, pidfd = -1;
 	char host[256];
 	int r;
 
-	if (vm_is_supervised(c->env, c->vmx))
-		return err_set(c->err, ERR_BUSY, "%s: the VM is already running", c->vmx);
-	if (js_string(options, "host"))
-		return err_set(c->err, ERR_GONE,
-			       "--host needs the host daemon; start it with 'systemctl start lunette-hostd'");
-	if (!utf8)
-		return err_set(c->err, ERR_INVALID, "cannot start %s: the path is not valid UTF-8; rename it", c->vmx);
-	if (js_string(options, "overlay"))
-		return start_overlay(c, options);
-	r = vm_recover_unlocked(c);
-	if (!r)
-		r = hv_machine_load(c->vmx, c->store, &m, c->err);
-	if (!r)
-		r = check_start(c, m);
 	/* A pool never stops an HA restart. */
-	if (!r)
-		r = (js_flag(options, "restart") ? vm_admit : vm_admit_start)(c->env, m, &admission, c->err);
+	r = (js_flag(options, "restart") ? vm_admit : vm_admit_start)(c->env, m, &admission, c->err);
 	if (!r)
 		r = supervisor_spawn(c, &sv);
 	if (r)
@@ -118,6 +104,55 @@ static int op_start(struct vm_call *c)
 	if (r == -EBUSY && vm_remote_owner(c->env, c->vmx, host, sizeof(host)))
 		err_set(c->err, ERR_BUSY, "the VM is running on host %s; stop it there first", host);
 	err_wrap(c->err, "cannot start %s", m->name);
+	return r;
+}
+
+/* The change lock is kept, so that the next change cannot take the VM's lock before the supervisor does. */
+static int start_after_change(struct vm_call *c)
+{
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	int r = vm_lock_changes(c);
+
+	if (!r)
+		r = check_not_supervised(c);
+	if (!r)
+		r = hv_machine_load(c->vmx, c->store, &m, c->err);
+	if (!r)
+		r = check_start(c, m);
+	if (!r)
+		r = start_supervisor(c, m);
+	return r;
+}
+
+/* A start queues only behind a change that holds the VM's lock.  Any other must not delay an HA restart. */
+static int op_start(struct vm_call *c)
+{
+	json_auto_t *options = json_deep_copy(c->args), *utf8 = json_string(c->vmx);
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	int r = check_not_supervised(c);
+
+	if (r)
+		return r;
+	if (js_string(options, "host"))
+		return err_set(c->err, ERR_GONE,
+			       "--host needs the host daemon; start it with 'systemctl start lunette-hostd'");
+	if (!utf8)
+		return err_set(c->err, ERR_INVALID, "cannot start %s: the path is not valid UTF-8; rename it", c->vmx);
+	if (js_string(options, "overlay"))
+		return start_overlay(c, options);
+	r = vm_recover_unlocked(c);
+	if (!r)
+		r = hv_machine_load(c->vmx, c->store, &m, c->err);
+	if (!r)
+		r = check_start(c, m);
+	if (r)
+		return r;
+	if (is_being_changed(c, m))
+		return start_after_change(c);
+	r = start_supervisor(c, m);
+	/* A change can take the VM's lock after that check, and may have ended again by now. */
+	if (r == -EBUSY && !hv_lock_is_for_run(c->vmx))
+		return start_after_change(c);
 	return r;
 }
 

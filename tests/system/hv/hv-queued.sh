@@ -26,6 +26,11 @@ among_changes()
 	equal "$(cat "$T/warnings")" '' warnings
 }
 
+is_queued()
+{
+	hv task list --json | jq -e 'any(.tasks[]; .phase == "wait for another change" and .state == "running")'
+}
+
 new_volume a
 new_volume b
 start_hostd
@@ -55,8 +60,7 @@ with open(sys.argv[1], "w") as lock:
 read -r <&"${HOLDER[0]}"
 hv set vm guestinfo.late=1 2>"$T/late" &
 late=$!
-await eval "hv task list --json |
-	jq -e 'any(.tasks[]; .phase == \"wait for another change\" and .state == \"running\")'"
+await is_queued
 hv unregister vm
 hv register "$T/mnt-a/vm/vm.vmx"
 echo >&"${HOLDER[1]}"
@@ -64,6 +68,38 @@ echo >&"${HOLDER[1]}"
 grep 'was vm, which was removed' "$T/late"
 refused 1 'ID of a removed VM' hv rename vm "$old"
 refused 1 'which was removed' hv delete -y "$old"
+hv delete -y vm
+
+echo "a start queues behind a change that takes the VM's lock after the start's checks"
+hv create vm --dir a -i "$T/counter.img" -m 16 --register
+VMX=$T/mnt-a/vm/vm.vmx
+mkdir -p -m 700 "$LUNETTE_CONTROL_DIR/claims"
+# The admission's lock holds the start between its checks and its supervisor.  An operation's token has 33 bytes.
+coproc CHANGE {
+	python3 -c 'import fcntl, os, sys
+claims, vmx = sys.argv[1:]
+admission = os.open(claims, os.O_RDONLY)
+fcntl.flock(admission, fcntl.LOCK_EX)
+print(os.fstat(admission).st_ino, flush=True)
+input()
+with open(vmx + ".snapshot.lck", "w") as changes, open(vmx + ".lck", "w") as power:
+    for lock in changes, power:
+        fcntl.lockf(lock, fcntl.LOCK_EX)
+    print(" " * 32, file=power, flush=True)
+    os.close(admission)
+    input()' "$LUNETTE_CONTROL_DIR/claims" "$VMX"
+}
+read -r inode <&"${CHANGE[0]}"
+hv start vm &
+start=$!
+await grep -E -- "-> FLOCK .*:$inode " /proc/locks
+echo >&"${CHANGE[1]}"
+await is_queued
+refused 3 'another command is using' hv run "$VMX"
+echo >&"${CHANGE[1]}"
+wait $start || fail "the start has failed"
+equal "$(field vm .state)" on
+hv stop --hard vm
 hv delete -y vm
 
 echo "a command that gets the lock after the VM is gone removes the directory, if that is empty"
