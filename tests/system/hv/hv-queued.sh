@@ -73,7 +73,7 @@ hv delete -y vm
 echo "a start queues behind a change that takes the VM's lock after the start's checks"
 hv create vm --dir a -i "$T/counter.img" -m 16 --register
 VMX=$T/mnt-a/vm/vm.vmx
-mkdir -p -m 700 "$LUNETTE_CONTROL_DIR/claims"
+install -d -m 700 "$LUNETTE_CONTROL_DIR/claims"
 # The admission's lock holds the start between its checks and its supervisor.  An operation's token has 33 bytes.
 coproc CHANGE {
 	python3 -c 'import fcntl, os, sys
