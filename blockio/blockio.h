@@ -582,6 +582,8 @@ struct bio_identity {
 int bio_identity(const char *path, const char *root, struct bio_identity *id, struct err *err);
 /* The same for an open device.  *@id is all zero if nothing is known. */
 void bio_identify(struct bio_dev *dev, const char *root, struct bio_identity *id);
+/* Is the block device @name, such as "dm-3", a map that kpartx has made of a partition? */
+bool bio_is_partition_map(const char *root, const char *name);
 /* Are these two names for the same bytes, on one path to them? */
 bool bio_same_place(const struct bio_identity *a, uint64_t a_off, const struct bio_identity *b,
 		    uint64_t b_off);

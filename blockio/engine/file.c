@@ -274,7 +274,7 @@ static int new_file_dev(int fd, const char *path, const struct bio_info *in, str
 	return 0;
 }
 
-/* Opens and fills @in; on failure nothing is left behind. */
+/* Opens and fills @in; on failure nothing but @maps is left behind. */
 static int open_path(const char *path, const struct bio_open_params *p, struct bio_info *in,
 		     int *out_fd, struct partition_maps *maps, bool *created, struct err *err)
 {
@@ -291,10 +291,8 @@ static int open_path(const char *path, const struct bio_open_params *p, struct b
 	fd = open_fd(path, p, exclusive, created);
 	if (fd == -EBUSY && exclusive && partition_maps_claim(st.st_rdev, maps))
 		fd = open_fd(path, p, false, created);
-	if (fd < 0) {
-		partition_maps_release(maps);
+	if (fd < 0)
 		return open_error(path, -fd, err);
-	}
 	if (direct && fcntl(fd, F_SETFL, O_DIRECT))
 		direct = false;         /* not with this filesystem */
 	if (fstat(fd, &st))
@@ -314,7 +312,6 @@ static int open_path(const char *path, const struct bio_open_params *p, struct b
 		in->mem_align = 1;
 	in->far = file_far(fd);
 	if (r) {
-		partition_maps_release(maps);
 		close(fd);
 		if (*created)
 			unlink(path);
@@ -351,7 +348,7 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 	struct bio_info in = { .sector_size = p->sector_size, .optimal_io_bytes = 1u << 20,
 			       .read_only = !(p->flags & BIO_OPEN_RDWR),
 			       .atomic = BIO_ATOMIC_FILE_LOCK };
-	struct partition_maps maps = {};
+	[[gnu::cleanup(partition_maps_release)]] struct partition_maps maps = {};
 	struct file_dev *f = NULL;
 	bool created = false;
 	int fd = -1, r;
@@ -375,7 +372,6 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 	if (!r)
 		r = bio_budget_create(&f->dev, err);
 	if (r) {
-		partition_maps_release(&maps);
 		if (f)
 			file_close(&f->dev);
 		else
@@ -385,6 +381,7 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 		return r;
 	}
 	f->maps = maps;
+	maps.count = 0;
 	f->dev.how = *p;
 	f->dev.sends_zeroes = in.is_block_device && !in.zeroes_cheap;
 	*dev = &f->dev;

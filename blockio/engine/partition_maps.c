@@ -9,12 +9,14 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-/* @holder is a directory in sysfs.  kpartx gives its maps the UUID "partN-...". */
-static bool is_partition_map(const char *holder)
+#include "blockio/blockio.h"
+
+/* kpartx gives its maps the UUID "partN-...". */
+bool bio_is_partition_map(const char *root, const char *name)
 {
 	char path[PATH_MAX], uuid[sizeof("part")] = "";
 
-	snprintf(path, sizeof(path), "%s/dm/uuid", holder);
+	snprintf(path, sizeof(path), "%s/sys/class/block/%s/dm/uuid", root, name);
 	const int fd = open(path, O_RDONLY | O_CLOEXEC);
 
 	if (fd < 0)
@@ -25,13 +27,13 @@ static bool is_partition_map(const char *holder)
 	return bytes > 0 && strcmp(uuid, "part") == 0;
 }
 
-static bool claim(const char *holder, struct partition_maps *maps)
+static bool claim(const char *name, struct partition_maps *maps)
 {
 	char path[PATH_MAX];
 
-	if (maps->count == MAX_PARTITION_MAPS || !is_partition_map(holder))
+	if (maps->count == MAX_PARTITION_MAPS || !bio_is_partition_map("", name))
 		return false;
-	snprintf(path, sizeof(path), "/dev%s", strrchr(holder, '/'));
+	snprintf(path, sizeof(path), "/dev/%s", name);
 	const int fd = open(path, O_RDONLY | O_EXCL | O_CLOEXEC);
 
 	if (fd < 0)
@@ -49,7 +51,7 @@ bool partition_maps_claim(dev_t disk, struct partition_maps *maps)
 	bool claimed = glob(pattern, 0, nullptr, &holders) == 0;
 
 	for (size_t i = 0; claimed && i < holders.gl_pathc; i++)
-		claimed = claim(holders.gl_pathv[i], maps);
+		claimed = claim(strrchr(holders.gl_pathv[i], '/') + 1, maps);
 	globfree(&holders);
 	if (!claimed)
 		partition_maps_release(maps);

@@ -234,22 +234,6 @@ int vmfs_scan_dir(struct vmfs_sightings *s, const char *dir, const struct vmfs_p
 	return rc == -ENOMEM ? rc : 0;
 }
 
-/* Is it a map that kpartx has made of a partition?  The whole disk stands for it. */
-static bool is_partition_map(const char *root, const char *name)
-{
-	char path[PATH_MAX], uuid[sizeof("part")] = "";
-	FILE *f;
-
-	snprintf(path, sizeof(path), "%s/sys/class/block/%s/dm/uuid", root, name);
-	f = fopen(path, "re");
-	if (!f)
-		return false;
-	if (!fgets(uuid, sizeof(uuid), f))
-		uuid[0] = '\0';
-	fclose(f);
-	return strcmp(uuid, "part") == 0;
-}
-
 /* Has it a map on top, through which it is to be used? */
 static bool is_below_mapper(const char *root, const char *name)
 {
@@ -261,7 +245,7 @@ static bool is_below_mapper(const char *root, const char *name)
 	snprintf(path, sizeof(path), "%s/sys/class/block/%s/holders", root, name);
 	d = opendir(path);
 	while (d && !found && (e = readdir(d)))
-		found = strncmp(e->d_name, "dm-", 3) == 0 && !is_partition_map(root, e->d_name);
+		found = strncmp(e->d_name, "dm-", 3) == 0 && !bio_is_partition_map(root, e->d_name);
 	if (d)
 		closedir(d);
 	return found;
@@ -295,7 +279,7 @@ static int each_device(const char *root, int (*fn)(void *ctx, const char *path),
 		return err_sys(err, errno, "%s", path);
 	while (rc == 0 && fgets(line, sizeof(line), f)) {
 		if (sscanf(line, "%*u %*u %*u %127s", name) != 1 || is_no_disk(name) ||
-		    strchr(name, '/') || is_below_mapper(root, name) || is_partition_map(root, name))
+		    strchr(name, '/') || is_below_mapper(root, name) || bio_is_partition_map(root, name))
 			continue;
 		snprintf(path, sizeof(path), "%s/dev/%s", root, name);
 		if (access(path, F_OK) == 0)
