@@ -267,8 +267,6 @@ int lkm_scan(const struct lkm_io *io, const struct lkm_region *rg, struct lkm_ho
 int lkm_census(const struct lkm_io *io, const struct lkm_region *rg, struct lkm_host **hosts, uint64_t *departures,
 	       struct err *err);
 const char *lkm_host_kind_to_str(enum lkm_host_kind kind);
-/* Is @h a live process of this machine?  With fencing by pr or time, such a host is LKM_HOST_REMOTE. */
-bool lkm_runs_here(const struct lkm_host *h);
 /* Is incarnation (slot at @hb_addr, @hb_gen, @owner) finished (2.4): 1 yes, its locks are stale; 0 no;
  * -errno: can't be told (slot outside the region, undecodable, contradictory). */
 int lkm_finished(const struct lkm_io *io, const struct lkm_region *rg, uint64_t hb_addr,

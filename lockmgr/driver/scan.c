@@ -91,20 +91,6 @@ static enum lkm_host_kind judge(const struct lkm_io *io, const struct lkm_identi
 	return LKM_HOST_REMOTE;
 }
 
-bool lkm_runs_here(const struct lkm_host *h)
-{
-	const struct hb_ext *x = &h->hb.ext;
-	struct lkm_identity id;
-
-	if (h->kind == LKM_HOST_LOCAL_LIVE)
-		return true;
-	if (h->kind != LKM_HOST_REMOTE || lkm_identity_get(&id, NULL))
-		return false;
-	if (memcmp(x->boot_id, id.boot_id, sizeof(id.boot_id)) != 0 || x->pid_ns != id.pid_ns)
-		return false;
-	return lkm_process_alive(x->pid, x->pid_start);
-}
-
 int lkm_scan_image(const struct lkm_io *io, const struct lkm_region *rg,
 		   const struct lkm_identity *id, unsigned slot, const uint8_t *buf,
 		   struct lkm_host *h)

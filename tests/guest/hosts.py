@@ -382,13 +382,16 @@ def reformat(c):
     a.sh("dmsetup create --noudevsync --noudevrules user --table \"0 8 linear %s 0\"" % part)
     a.fails(format_again + a.dev, "is in use")
     a.sh("udevadm settle && dmsetup remove --retry --noudevsync user")
-    for device in a.dev, part:
-        a.sh("mkdir -p {0}; vmfs-fuse -o rw {1} {0}".format(MOUNT, device))
-        a.fails(format_again + a.dev, "mounted")
+    for device, mode, reason in (a.dev, "rw", "mounted"), (a.dev, "ro", "mounted"), (part, "rw", "a host uses"):
+        a.sh("mkdir -p {0}; vmfs-fuse -o {2} {1} {0}".format(MOUNT, device, mode))
+        a.fails(format_again + a.dev, reason)
         a.sh("vmfs-fuse -u " + MOUNT)
     equal(json.loads(a.sh("vmfs info --json " + a.dev))["label"], "guests", "label after the refusals")
     a.until(map_partition)
-    a.sh(format_again + a.dev)
+    a.sh("timeout -s KILL 0.3 %s || true" % (format_again + a.dev))
+    a.until(map_partition)
+    # Of two at once, one may be refused.
+    a.sh("{0} & other=$!; status=0; {0} || status=$?; wait $other || test $status = 0".format(format_again + a.dev))
     equal(json.loads(a.sh("vmfs info --json " + a.dev))["label"], "again", "label")
     c.clean(a)
 

@@ -11,70 +11,7 @@
 #include <unistd.h>
 
 #include "common/mem.h"
-#include "lockmgr/lockmgr.h"
-#include "vmfs/ondisk/fmt_fs.h"
 #include "vmfs/lvm/volume.h"
-
-#define MAX_VOLUMES 16                  /* on one disk that are looked at */
-
-static int scan_hosts(struct vmfs_volume *vol, struct lkm_host **hosts)
-{
-	struct vmfs_geom geom;
-	struct vmfs_desc desc;
-	struct lkm_region rg;
-	struct lkm_io io;
-
-	if (vmfs_volume_read_desc(vol, &desc, &geom, NULL))
-		return 0;
-	vmfs_volume_lkm_io(vol, &io);
-	vmfs_volume_lkm_region(vol, &geom, &rg);
-	return lkm_scan(&io, &rg, hosts, NULL);
-}
-
-static int check_volume(struct cli *c, const char *device, struct vmfs_volume *vol, bool force)
-{
-	struct lkm_host *hosts = NULL;
-	int n = scan_hosts(vol, &hosts), r = EXIT_OK;
-
-	for (int i = 0; i < n && !r; i++) {
-		bool live = lkm_runs_here(&hosts[i]);
-
-		if (hosts[i].kind == LKM_HOST_LOCAL_DEAD || (force && !live))
-			continue;
-		cli_error(c, "%s: heartbeat slot %u is in use (%s)%s; not formatted", device,
-			  hosts[i].slot, lkm_host_kind_to_str(live ? LKM_HOST_LOCAL_LIVE : hosts[i].kind),
-			  live ? ": the volume is mounted on this host" : "");
-		r = EXIT_REFUSED;
-	}
-	mem_free(hosts);
-	return r;
-}
-
-/* The heartbeats are on a volume's first extent: the others may be missing. */
-int format_check_hosts(struct cli *c, const char *device, bool force)
-{
-	const struct vmfs_place anywhere = { 0 };
-	struct vmfs_member m[MAX_VOLUMES];
-	struct vmfs_volume *vol;
-	struct bio_dev *dev;
-	int n, r = EXIT_OK;
-
-	if (bio_open(device, NULL, &dev, NULL))
-		return EXIT_OK;         /* formatting will say what is wrong */
-	n = vmfs_member_find(dev, &anywhere, m, MAX_VOLUMES, NULL);
-	if (n < 0)
-		n = vmfs_member_find_lost(dev, false, m, NULL);
-	for (int i = 0; i < n && i < MAX_VOLUMES && !r; i++) {
-		if (vmfs_member_read(&m[i], NULL) ||
-		    vmfs_volume_open_members(&m[i], 1, VMFS_VOLUME_PARTIAL, &vol, NULL))
-			continue;
-		r = check_volume(c, device, vol, force);
-		vmfs_volume_disown(vol);
-		vmfs_volume_close(vol);
-	}
-	bio_close(dev);
-	return r;
-}
 
 /* What libblkid says of the descriptor. */
 static int probe_content(struct cli *c, const char *device, int fd, enum content_rule rule)

@@ -5,8 +5,6 @@
 
 #include "tools/lib/cli.h"
 
-/* Somebody's heartbeat on a volume that is there?  @force: only hosts of this machine count. */
-int format_check_hosts(struct cli *c, const char *device, bool force);
 /* What is on the device by libblkid's knowledge. */
 enum content_rule {
 	CONTENT_NONE,                   /* there may be nothing */

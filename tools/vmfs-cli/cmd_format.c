@@ -9,6 +9,7 @@
 #include "common/mem.h"
 #include "tools/lib/cli.h"
 #include "tools/lib/format_checks.h"
+#include "vmfs/admin/unused.h"
 #include "vmfs/lvm/discover.h"
 #include "vmfs/mkfs/format.h"
 
@@ -286,12 +287,14 @@ static int check_all(struct cli *c, const bool *created)
 {
 	bool force = cli_has(c, 'f');
 	int r = format_check_same(c);
+	struct err err = { 0 };
 
 	for (int i = 0; !r && i < c->ndevs; i++) {
 		if (created[i])
 			continue;
-		r = format_check_hosts(c, c->devices[i], force);
-		if (!r)
+		if (vmfs_check_unused(c->devices[i], force, &c->progress, &err))
+			r = cli_fail(c, &err);
+		else
 			r = format_check_content(c, c->devices[i],
 						 force ? CONTENT_ANY : CONTENT_NONE);
 	}

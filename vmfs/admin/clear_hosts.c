@@ -215,19 +215,36 @@ static int as_host(struct hosts *h, struct vmfs_cleared *res, struct err *err)
 	return rc ? rc : rc2;
 }
 
+/* Fills @h with the hosts that are to be cleared, and checks that they are gone.  Free h->v in any case. */
+static int find_still_hosts(struct hosts *h, struct err *err)
+{
+	const int rc = vmfs_volume_read_desc(h->vol, &h->desc, &h->g, err);
+
+	if (rc)
+		return rc;
+	vmfs_volume_lkm_region(h->vol, &h->g, &h->rg);
+	vmfs_volume_lkm_io(h->vol, &h->io);
+	h->n = scan(h, &h->v, err);
+	return h->n < 0 ? h->n : wait_still(h, err);
+}
+
+int vmfs_watch_hosts(struct vmfs_volume *vol, const struct progress *progress, struct err *err)
+{
+	const struct vmfs_clear_params all_hosts = { .copy = true, .progress = progress };
+	struct hosts h = { .vol = vol, .p = &all_hosts };
+	const int rc = find_still_hosts(&h, err);
+
+	mem_free(h.v);
+	return rc;
+}
+
 int vmfs_clear_hosts(struct vmfs_volume *vol, const struct vmfs_clear_params *params,
 		     struct vmfs_cleared *res, struct err *err)
 {
 	struct hosts h = { .vol = vol, .p = params };
-	int rc = vmfs_volume_read_desc(vol, &h.desc, &h.g, err);
+	int rc = find_still_hosts(&h, err);
 
 	*res = (struct vmfs_cleared){ .hosts = 0 };
-	if (rc)
-		return rc;
-	vmfs_volume_lkm_region(vol, &h.g, &h.rg);
-	vmfs_volume_lkm_io(vol, &h.io);
-	h.n = scan(&h, &h.v, err);
-	rc = h.n < 0 ? h.n : wait_still(&h, err);
 	if (!rc)
 		rc = clear_rebuild_slots(vol, params, &h.rg, h.v, h.n, err);
 	if (!rc)

@@ -64,14 +64,26 @@ if [ "$(id -u)" = 0 ] && [ -w /dev/fuse ]; then
 	"$VMFS" get "$CHAP/0" /n "$T/n"
 	same "$T/f" "$T/n"
 
-	# --force does not format under a mount of this host, however that is fenced
-	for fence in file pr,allow_volatile_pr; do
-		host_mount a "$CHAP/0" "rw,fence=$fence"
+	# --force does not format under a mount.  The image has no mount of its own, as on another host.
+	for options in rw,fence=file rw,fence=pr,allow_volatile_pr ro; do
+		host_mount a "$CHAP/0" "$options"
 		status 3 "$VMFS" format --force "$CHAP/0"
 		says "the volume is mounted on this host"
+		if [ $options != ro ]; then
+			status 3 "$VMFS" format --force "$T/a.img"
+			says "a host uses this volume"
+		fi
 		same "$T/f" "$T/mnt-a/n"
 		host_unmount a
 	done
+
+	# a copy's heartbeat stands still, although its host lives
+	host_mount a "$CHAP/0" "rw,fence=pr,allow_volatile_pr,beat_ms=1000,lease_ms=6000"
+	cp --sparse=always "$T/a.img" "$T/copy.img"
+	status 3 "$VMFS" format "$T/copy.img"
+	says "use --force if that host is off"
+	status 0 "$VMFS" format --force "$T/copy.img"
+	host_unmount a
 fi
 
 # a target whose COMPARE AND WRITE says that it matched whatever is there: nothing is written to it
