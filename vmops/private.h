@@ -43,7 +43,8 @@
 
 /* ---- op_run.c ---- */
 
-/* Queues for the change lock of c->vmx, unless this thread has it.  The runner releases it. */
+/* Queues for the change lock of c->vmx, unless this thread has it.  The runner releases it.
+ * STALE: the VM c->uid is no longer at that path. */
 int vm_lock_changes(struct vm_call *c);
 void vm_unlock_changes(struct vm_call *c);
 

@@ -99,6 +99,7 @@ struct vm_call {
 	struct err *err;
 	struct snap_store *store;
 	const char *vmx; /* the argument "vm" as an absolute path; NULL if the operation has none */
+	const char *uid; /* the ID of that VM; NULL or "" if it was given by its path */
 	struct snap_vm_lock *lock;
 	struct vm_call *outer; /* the operation of which this one is a step */
 	bool vanished;	       /* the .vmx was missing after the last attempt to take the change lock */

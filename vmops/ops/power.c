@@ -11,8 +11,9 @@
 #define SUSPEND_TIMEOUT_S 180u
 
 /* The copy is off the network unless asked for, because it has the addresses of the original. */
-static int start_overlay(struct vm_call *c, json_t *options)
+static int start_overlay(struct vm_call *c)
 {
+	json_auto_t *options = json_deep_copy(c->args);
 	char vmx[PATH_MAX], link[PATH_MAX];
 	int r = vm_overlay(c, js_string(c->args, "overlay"), vmx);
 
@@ -127,19 +128,19 @@ static int start_after_change(struct vm_call *c)
 /* A start queues only behind a change that holds the VM's lock.  Any other must not delay an HA restart. */
 static int op_start(struct vm_call *c)
 {
-	json_auto_t *options = json_deep_copy(c->args), *utf8 = json_string(c->vmx);
+	json_auto_t *utf8 = json_string(c->vmx);
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	int r = check_not_supervised(c);
 
 	if (r)
 		return r;
-	if (js_string(options, "host"))
+	if (js_string(c->args, "host"))
 		return err_set(c->err, ERR_GONE,
 			       "--host needs the host daemon; start it with 'systemctl start lunette-hostd'");
 	if (!utf8)
 		return err_set(c->err, ERR_INVALID, "cannot start %s: the path is not valid UTF-8; rename it", c->vmx);
-	if (js_string(options, "overlay"))
-		return start_overlay(c, options);
+	if (js_string(c->args, "overlay"))
+		return start_overlay(c);
 	r = vm_recover_unlocked(c);
 	if (!r)
 		r = hv_machine_load(c->vmx, c->store, &m, c->err);

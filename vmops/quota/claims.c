@@ -175,6 +175,7 @@ int vm_quota_enter_directory(struct vm_call *c, const char *path, char vmx[PATH_
 		if (!vm->place.pool || vm->elsewhere || !path_is_in(vm->vmx, dir))
 			continue;
 		c->vmx = path_format(vmx, "%s", vm->vmx);
+		c->uid = NULL;
 		return c->lock ? 0 : vm_lock_changes(c);
 	}
 	return 0;

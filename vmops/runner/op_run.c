@@ -90,6 +90,20 @@ static int take_lock(struct vm_call *c, const char *disk)
 	}
 }
 
+/* Is the VM c->uid no longer the one at c->vmx? */
+static bool is_displaced(const struct vm_call *c)
+{
+	VM_REGISTRY_AUTO struct vm_registry *registry = c->uid && *c->uid ? vm_registry_get(c->env) : NULL;
+	const struct vm_registration *there = vm_registry_at(registry, c->vmx);
+
+	if (!registry)
+		return false;
+	if (there)
+		return strcmp(there->uid, c->uid) != 0;
+	/* An overlay is not registered. */
+	return !(c->op->flags & VM_OP_RUNTIME) || !vm_registry_by_uid(registry, c->uid);
+}
+
 int vm_lock_changes(struct vm_call *c)
 {
 	int r;
@@ -99,6 +113,8 @@ int vm_lock_changes(struct vm_call *c)
 			return 0;
 	r = take_lock(c, NULL);
 	c->vanished = access(c->vmx, F_OK) && (errno == ENOENT || errno == ESTALE);
+	if (!r && !c->vanished && is_displaced(c))
+		return err_set(c->err, ERR_STALE, "another command has moved or replaced %s; see 'hv list'", c->vmx);
 	return r;
 }
 
@@ -144,7 +160,7 @@ static int enter_datastore(struct vm_call *c, char vmx[PATH_MAX])
 	return vm_follow_move(c, vmx);
 }
 
-/* Sets c->vmx, which points to @vmx.  The first call sets @uid, and later ones look for that VM. */
+/* Points c->vmx to @vmx and c->uid to @uid.  The first call sets @uid, and later ones look for that VM. */
 static int find_vm(struct vm_call *c, char uid[VM_UID_TEXT], char vmx[PATH_MAX])
 {
 	const bool starts_in_view = may_have_view(c) && !(c->op->flags & (VM_OP_RUNTIME | VM_OP_OFFLINE));
@@ -158,6 +174,7 @@ static int find_vm(struct vm_call *c, char uid[VM_UID_TEXT], char vmx[PATH_MAX])
 	if (r)
 		return r;
 	c->vmx = path_format(vmx, "%s", found);
+	c->uid = uid;
 	if (c->op->flags & VM_OP_RUNTIME)
 		follow_overlay(c->env, vmx);
 	if (c->op->flags & VM_OP_OFFLINE)
@@ -191,25 +208,9 @@ static int check_paths(struct vm_call *c)
 	return r;
 }
 
-/* Is the VM with @uid no longer the one at c->vmx?  A VM that was given by its path has no @uid. */
-static bool is_displaced(const struct vm_call *c, const char *uid)
-{
-	VM_REGISTRY_AUTO struct vm_registry *registry = *uid ? vm_registry_get(c->env) : NULL;
-	const struct vm_registration *there = vm_registry_at(registry, c->vmx);
-
-	if (!registry)
-		return false;
-	if (there)
-		return strcmp(there->uid, uid) != 0;
-	/* An overlay is not registered. */
-	return !(c->op->flags & VM_OP_RUNTIME) || !vm_registry_by_uid(registry, uid);
-}
-
 /* The change that held the lock may have moved the VM, or removed it and left its path to another. */
-static int prepare(struct vm_call *c, char vmx[PATH_MAX])
+static int prepare(struct vm_call *c, char uid[VM_UID_TEXT], char vmx[PATH_MAX])
 {
-	char uid[VM_UID_TEXT] = "";
-
 	for (unsigned attempt = 1;; attempt++) {
 		int r = 0;
 
@@ -224,12 +225,9 @@ static int prepare(struct vm_call *c, char vmx[PATH_MAX])
 		r = vm_lock_changes(c);
 		if (r == -EROFS && !(c->op->flags & VM_OP_RUNTIME))
 			return 0; /* nothing can change there */
-		if (!r && !c->vanished && is_displaced(c, uid))
-			r = err_set(c->err, ERR_STALE, "another command has moved or replaced %s; see 'hv list'",
-				    c->vmx);
-		else if (!c->vanished)
-			return r;
-		if (attempt == FIND_ATTEMPTS)
+		const bool is_elsewhere = c->vanished || (r && c->err->cause == ERR_STALE);
+
+		if (!is_elsewhere || attempt == FIND_ATTEMPTS)
 			return r;
 		vm_unlock_changes(c);
 	}
@@ -263,7 +261,7 @@ int vm_op_run(const struct vm_env *env, const struct vm_op *op, const json_t *ar
 			     .progress = progress ?: &quiet,
 			     .err = err ?: &unused,
 			     .outer = innermost };
-	char vmx[PATH_MAX];
+	char uid[VM_UID_TEXT] = "", vmx[PATH_MAX];
 	int r = vm_args_check(op, checked, c.err);
 
 	if (!r)
@@ -271,7 +269,7 @@ int vm_op_run(const struct vm_env *env, const struct vm_op *op, const json_t *ar
 	mnt_view_end(); /* of the outer operation */
 	innermost = &c;
 	if (!r)
-		r = prepare(&c, vmx);
+		r = prepare(&c, uid, vmx);
 	if (!r && c.lock && op->lock == VM_LOCK_VM && !c.vanished)
 		r = vm_recover(&c);
 	if (!r)

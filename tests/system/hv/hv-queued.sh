@@ -70,13 +70,16 @@ refused 1 'ID of a removed VM' hv rename vm "$old"
 refused 1 'which was removed' hv delete -y "$old"
 hv delete -y vm
 
-echo "a start queues behind a change that takes the VM's lock after the start's checks"
-hv create vm --dir a -i "$T/counter.img" -m 16 --register
-VMX=$T/mnt-a/vm/vm.vmx
-install -d -m 700 "$LUNETTE_CONTROL_DIR/claims"
-# The admission's lock holds the start between its checks and its supervisor.  An operation's token has 33 bytes.
-coproc CHANGE {
-	python3 -c 'import fcntl, os, sys
+# Leaves "hv start vm" queued behind a change that has taken the VM's lock after the start's checks.
+# Sets $start to its pid.  A line to ${CHANGE[1]} ends the change.
+queue_start()
+{
+	local inode
+
+	install -d -m 700 "$LUNETTE_CONTROL_DIR/claims"
+	# The admission's lock holds the start between its checks and its supervisor.  An operation's token has 33 bytes.
+	coproc CHANGE {
+		python3 -c 'import fcntl, os, sys
 claims, vmx = sys.argv[1:]
 admission = os.open(claims, os.O_RDONLY)
 fcntl.flock(admission, fcntl.LOCK_EX)
@@ -88,18 +91,48 @@ with open(vmx + ".snapshot.lck", "w") as changes, open(vmx + ".lck", "w") as pow
     print(" " * 32, file=power, flush=True)
     os.close(admission)
     input()' "$LUNETTE_CONTROL_DIR/claims" "$VMX"
+	}
+	read -r inode <&"${CHANGE[0]}"
+	hv start vm 2>"$T/start" &
+	start=$!
+	await grep -E -- "-> FLOCK .*:$inode " /proc/locks
+	echo >&"${CHANGE[1]}"
+	await is_queued
 }
-read -r inode <&"${CHANGE[0]}"
-hv start vm &
-start=$!
-await grep -E -- "-> FLOCK .*:$inode " /proc/locks
-echo >&"${CHANGE[1]}"
-await is_queued
+
+echo "a start queues behind a change that takes the VM's lock after the start's checks"
+hv create vm --dir a -i "$T/counter.img" -m 16 --register
+VMX=$T/mnt-a/vm/vm.vmx
+queue_start
 refused 3 'another command is using' hv run "$VMX"
 echo >&"${CHANGE[1]}"
-wait $start || fail "the start has failed"
+wait $start || fail "the start has failed: $(cat "$T/start")"
 equal "$(field vm .state)" on
 hv stop --hard vm
+
+echo "of two queued starts, one succeeds"
+queue_start
+hv start vm &
+other=$!
+echo >&"${CHANGE[1]}"
+started=0
+for pid in $start $other; do
+	if wait "$pid"; then
+		started=$((started + 1))
+	fi
+done
+equal $started 1 "starts that succeeded"
+equal "$(field vm .state)" on
+hv stop --hard vm
+
+echo "a queued start does not start another VM that has got the name and the path"
+queue_start
+hv unregister vm
+hv register "$VMX"
+echo >&"${CHANGE[1]}"
+! wait $start || fail "the command has started the VM's successor"
+grep 'moved or replaced' "$T/start"
+equal "$(field vm .state)" off
 hv delete -y vm
 
 echo "a command that gets the lock after the VM is gone removes the directory, if that is empty"

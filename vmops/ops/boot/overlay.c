@@ -78,6 +78,7 @@ static int boot_overlay(struct vm_call *c, const char *dir, const struct vm_boot
 	int r = vm_overlay(c, dir, vmx);
 
 	overlay.vmx = vmx;
+	overlay.uid = NULL;
 	overlay.lock = NULL;
 	hv_settings_replace_aliases(settings);
 	if (!r)
