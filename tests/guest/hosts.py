@@ -382,9 +382,9 @@ def reformat(c):
     a.sh("dmsetup create --noudevsync --noudevrules user --table \"0 8 linear %s 0\"" % part)
     a.fails(format_again + a.dev, "is in use")
     a.sh("udevadm settle && dmsetup remove --retry --noudevsync user")
-    for device, mode, reason in (a.dev, "rw", "mounted"), (a.dev, "ro", "mounted"), (part, "rw", "a host uses"):
+    for device, mode in (a.dev, "rw"), (a.dev, "ro"), (part, "rw"), (part, "ro"):
         a.sh("mkdir -p {0}; vmfs-fuse -o {2} {1} {0}".format(MOUNT, device, mode))
-        a.fails(format_again + a.dev, reason)
+        a.fails(format_again + a.dev, "mounted")
         a.sh("vmfs-fuse -u " + MOUNT)
     equal(json.loads(a.sh("vmfs info --json " + a.dev))["label"], "guests", "label after the refusals")
     a.until(map_partition)

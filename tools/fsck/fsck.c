@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/number.h"
@@ -16,12 +15,12 @@
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/log.h"
-#include "common/mounts.h"
 #include "common/units.h"
 #include "fsck/fsck.h"
 #include "tools/fsck/fsck_out.h"
 #include "tools/lib/version.h"
 #include "vmfs/admin/clear_hosts.h"
+#include "vmfs/admin/unused.h"
 
 enum exit_status {
 	EXIT_CLEAN = 0,
@@ -394,31 +393,13 @@ static int release_hosts(const struct options *o, struct err *err)
 #define ENDING_WAIT_MS 10000
 #define ENDING_STEP_MS 100
 
-static bool has_source(const char *source, const char *target, const void *ctx)
-{
-	const struct stat *want = ctx;
-	struct stat st;
-
-	(void)target;
-	/* a relative name can't be told from another one */
-	return source[0] != '/' || (!stat(source, &st) && st.st_dev == want->st_dev && st.st_ino == want->st_ino);
-}
-
-/* Is this device or image the source of a mount? */
-static bool is_mounted(const char *device)
-{
-	struct stat want;
-
-	return !stat(device, &want) && mounts_any(has_source, &want);
-}
-
 static int check_when_ended(const struct options *o, struct fsck_report *rep, struct err *err)
 {
 	const struct timespec step = { .tv_nsec = ENDING_STEP_MS * 1000000L };
 	int r = check(o, rep, err);
 
 	for (int waited = 0; r && err->cause == ERR_BUSY && waited < ENDING_WAIT_MS &&
-	     !is_mounted(o->devs[0]); waited += ENDING_STEP_MS) {
+	     !vmfs_is_mounted(o->devs[0], o->source.root); waited += ENDING_STEP_MS) {
 		fsck_report_fini(rep);
 		nanosleep(&step, NULL);
 		err_clear(err);

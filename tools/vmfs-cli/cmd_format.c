@@ -283,18 +283,32 @@ static int take_devices(struct cli *c)
 	return EXIT_OK;
 }
 
+static int check_unused(struct cli *c, const char *device)
+{
+	const struct vmfs_unused_params params = {
+		.root = c->source.root, .watch = cli_has(c, 'f'), .progress = &c->progress,
+	};
+	struct err err = { 0 };
+	struct bio_dev *dev;
+	int r = bio_open(device, NULL, &dev, &err);
+
+	if (r)
+		return cli_fail(c, &err);
+	r = vmfs_check_unused(dev, &params, &err);
+	bio_close(dev);
+	return r ? cli_fail(c, &err) : EXIT_OK;
+}
+
 static int check_all(struct cli *c, const bool *created)
 {
 	bool force = cli_has(c, 'f');
 	int r = format_check_same(c);
-	struct err err = { 0 };
 
 	for (int i = 0; !r && i < c->ndevs; i++) {
 		if (created[i])
 			continue;
-		if (vmfs_check_unused(c->devices[i], force, &c->progress, &err))
-			r = cli_fail(c, &err);
-		else
+		r = check_unused(c, c->devices[i]);
+		if (!r)
 			r = format_check_content(c, c->devices[i],
 						 force ? CONTENT_ANY : CONTENT_NONE);
 	}

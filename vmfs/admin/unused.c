@@ -2,30 +2,64 @@
 #include "vmfs/admin/unused.h"
 
 #include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/mem.h"
 #include "common/mounts.h"
+#include "common/str.h"
 #include "lockmgr/lockmgr.h"
 #include "vmfs/admin/clear_hosts.h"
+#include "vmfs/lvm/discover.h"
 #include "vmfs/lvm/volume.h"
 #include "vmfs/ondisk/fmt_fs.h"
 
 #define MAX_VOLUMES 16 /* on one disk */
 
-static bool has_source(const char *source, const char *, const void *name)
+struct mount_query {
+	char name[PATH_MAX]; /* as vmfs-fuse enters it in the table of mounts */
+	const char *root;
+	bool holds_volume;
+};
+
+/* Only sources in /dev are examined, because a stat() of an image file can block. */
+static bool is_source(const char *source, const char *, const void *ctx)
 {
-	return strcmp(source, name) == 0;
+	const struct mount_query *query = ctx;
+	struct bio_identity device, mounted;
+	char dev_dir[PATH_MAX];
+
+	if (strcmp(source, query->name) == 0)
+		return true;
+	snprintf(dev_dir, sizeof(dev_dir), "%s/dev", query->root ?: "");
+	if (!path_below(source, dev_dir) || bio_identity(source, query->root, &mounted, nullptr) ||
+	    bio_identity(query->name, query->root, &device, nullptr))
+		return false;
+	/* A mount of a whole disk does not use a partition that holds no volume. */
+	if (device.partition && !mounted.partition && !query->holds_volume)
+		return false;
+	return disk_overlaps(&device, &mounted);
+}
+
+static bool is_mounted(const char *device, const char *root, bool holds_volume)
+{
+	struct mount_query query = { .root = root, .holds_volume = holds_volume };
+
+	if (bio_is_url(device) ? bio_url_name(device, query.name, sizeof(query.name)) : !realpath(device, query.name))
+		return false;
+	return mounts_any(is_source, &query);
+}
+
+bool vmfs_is_mounted(const char *device, const char *root)
+{
+	return is_mounted(device, root, true);
 }
 
 /* A read-only mount shows only in the table of mounts. */
-static int check_not_mounted(const char *device, struct err *err)
+static int check_not_mounted(const char *device, const char *root, bool holds_volume, struct err *err)
 {
-	char name[PATH_MAX];
-	const bool named = bio_is_url(device) ? !bio_url_name(device, name, sizeof(name)) : !!realpath(device, name);
-
-	if (named && mounts_any(has_source, name))
+	if (is_mounted(device, root, holds_volume))
 		return err_set(err, ERR_BUSY, "the volume is mounted on this host; unmount it first");
 	return 0;
 }
@@ -50,41 +84,104 @@ static int check_no_heartbeat(struct vmfs_volume *vol, const struct vmfs_geom *g
 }
 
 /* No host can mount a volume whose headers are unreadable, so such a volume may be overwritten. */
-static int check_member(struct vmfs_member *member, bool watch, const struct progress *progress, struct err *err)
+static int check_heartbeats(struct vmfs_member *first, const struct vmfs_unused_params *params, struct err *err)
 {
 	struct vmfs_volume *vol;
 	struct vmfs_geom geom;
 	struct vmfs_desc desc;
 	int rc = 0;
 
-	if (vmfs_member_read(member, nullptr) ||
-	    vmfs_volume_open_members(member, 1, VMFS_VOLUME_PARTIAL, &vol, nullptr))
+	if (vmfs_volume_open_members(first, 1, VMFS_VOLUME_PARTIAL, &vol, nullptr))
 		return 0;
 	if (!vmfs_volume_read_desc(vol, &desc, &geom, nullptr))
-		rc = watch ? vmfs_watch_hosts(vol, progress, err) : check_no_heartbeat(vol, &geom, err);
+		rc = params->watch ? vmfs_watch_hosts(vol, params->progress, err) : check_no_heartbeat(vol, &geom, err);
 	vmfs_volume_disown(vol);
 	vmfs_volume_close(vol);
 	return rc;
 }
 
-int vmfs_check_unused(const char *device, bool watch, const struct progress *progress, struct err *err)
+static int check_sighted_heartbeats(const struct vmfs_sighting *first, const struct vmfs_unused_params *params,
+				    struct err *err)
 {
-	const struct vmfs_place anywhere = {};
-	struct vmfs_member members[MAX_VOLUMES];
-	struct bio_dev *dev;
-	int rc = bio_open(device, nullptr, &dev, err);
+	struct vmfs_member member = first->m;
+	int rc = bio_open(first->path, nullptr, &member.dev, err);
 
 	if (rc)
 		return rc;
-	int count = vmfs_member_find(dev, &anywhere, members, MAX_VOLUMES, nullptr);
+	rc = check_heartbeats(&member, params, err);
+	bio_close(member.dev);
+	return rc;
+}
 
-	if (count < 0)
-		count = vmfs_member_find_lost(dev, false, members, nullptr);
-	rc = check_not_mounted(device, err);
-	for (int i = 0; !rc && i < count && i < MAX_VOLUMES; i++)
-		rc = check_member(&members[i], watch, progress, err);
+/* The heartbeats are on the first extent, and a mount may name any extent. */
+static int check_other_extents(const struct vmfs_member *member, const struct vmfs_unused_params *params,
+			       struct err *err)
+{
+	const char *name = bio_info(member->dev)->name;
+	MEM_AUTO char *dir = path_dirname(name);
+	struct vmfs_sighting self = { .m = *member };
+	struct vmfs_sightings seen = {};
+	int rc;
+
+	if (!dir)
+		return err_set(err, ERR_NOMEM, "cannot look for the other extents");
+	bio_identify(member->dev, params->root, &self.id);
+	if (self.id.is_lun || bio_is_url(name))
+		rc = vmfs_scan_devices(&seen, params->root, err);
+	else
+		rc = vmfs_scan_dir(&seen, dir, nullptr, params->root, err);
+	for (size_t i = 0; !rc && i < seen.n; i++) {
+		const struct vmfs_sighting *other = &seen.v[i];
+
+		if (!vmfs_is_other_extent(&self, other))
+			continue;
+		rc = check_not_mounted(other->path, params->root, true, err);
+		if (!rc && other->m.vol.first_pe == 0)
+			rc = check_sighted_heartbeats(other, params, err);
+		if (rc)
+			err_wrap(err, "it forms one volume with %s", other->path);
+	}
+	vmfs_sightings_fini(&seen);
+	return rc;
+}
+
+/* Returns how many of @members have been filled.  Those with damaged headers are left out. */
+static int read_members(struct bio_dev *dev, struct vmfs_member members[MAX_VOLUMES])
+{
+	const struct vmfs_place anywhere = {};
+	int found = vmfs_member_find(dev, &anywhere, members, MAX_VOLUMES, nullptr);
+	int count = 0;
+
+	if (found < 0)
+		found = vmfs_member_find_lost(dev, false, members, nullptr);
+	for (int i = 0; i < found && i < MAX_VOLUMES; i++)
+		if (!vmfs_member_read(&members[i], nullptr))
+			members[count++] = members[i];
+	return count;
+}
+
+static bool belongs_to(const struct vmfs_member *member, struct vmfs_volume *vol)
+{
+	return vol && vuuid_equal(&member->vol.uuid, &vmfs_volume_lvm_vol(vol, 0)->uuid);
+}
+
+int vmfs_check_unused(struct bio_dev *dev, const struct vmfs_unused_params *params, struct err *err)
+{
+	const char *name = bio_info(dev)->name;
+	struct vmfs_member members[MAX_VOLUMES];
+	const int count = read_members(dev, members);
+
+	if (count == 1 && belongs_to(&members[0], params->growing))
+		return 0;
+	int rc = check_not_mounted(name, params->root, count > 0, err);
+
+	for (int i = 0; !rc && i < count; i++) {
+		if (members[i].vol.first_pe == 0)
+			rc = check_heartbeats(&members[i], params, err);
+		if (!rc && members[i].vol.num_devs > 1)
+			rc = check_other_extents(&members[i], params, err);
+	}
 	if (rc)
-		err_wrap(err, "cannot format %s", bio_info(dev)->name);
-	bio_close(dev);
+		err_wrap(err, "cannot overwrite %s", name);
 	return rc;
 }

@@ -124,6 +124,18 @@ static bool fits(const struct vmfs_sighting *a, const struct vmfs_sighting *b)
 	       v->logical_size > head->logical_size && v->num_devs >= head->num_devs;
 }
 
+/* An unfinished growth leaves an extent beyond the end that the head has recorded. */
+static bool is_beyond(const struct vmfs_sighting *head, const struct vmfs_sighting *x)
+{
+	return head->m.vol.first_pe == 0 && x->m.vol.first_pe >= units(head);
+}
+
+bool vmfs_is_other_extent(const struct vmfs_sighting *a, const struct vmfs_sighting *b)
+{
+	return vmfs_same_volume(a, b) && !covers(a, b) && fits(a, b) && !vmfs_mixes_with_copy(a, b) &&
+	       !is_beyond(a, b) && !is_beyond(b, a);
+}
+
 static const struct vmfs_sighting *head_of(const struct search *f)
 {
 	for (int i = 0; i < f->n; i++)
@@ -156,7 +168,7 @@ static bool is_wanted(const struct search *f, const struct vmfs_sighting *x, int
 
 	*twice = -1;
 	if (!vmfs_same_volume(first(f), x) || !fits_any(f, x) || is_of_other_set(f, x) ||
-	    (head && x->m.vol.first_pe >= units(head)))
+	    (head && is_beyond(head, x)))
 		return false;
 	for (int i = 0; i < f->n; i++) {
 		const struct vmfs_sighting *have = &f->s.v[f->member[i]];

@@ -59,6 +59,8 @@ bool vmfs_identity_differs(const struct vmfs_sighting *s, char was[128], char is
 
 /* Is one of them known to be on the disk that it was written for, and the other one known to be a copy? */
 bool vmfs_mixes_with_copy(const struct vmfs_sighting *a, const struct vmfs_sighting *b);
+/* Would the two be opened together, as different extents of one volume? */
+bool vmfs_is_other_extent(const struct vmfs_sighting *a, const struct vmfs_sighting *b);
 
 /* The block device that is the LUN with this identity: the uppermost multipath map, or any path.
  * Fails if two disks have the identity. */
