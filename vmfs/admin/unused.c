@@ -100,51 +100,6 @@ static int check_heartbeats(struct vmfs_member *first, const struct vmfs_unused_
 	return rc;
 }
 
-static int check_sighted_heartbeats(const struct vmfs_sighting *first, const struct vmfs_unused_params *params,
-				    struct err *err)
-{
-	struct vmfs_member member = first->m;
-	int rc = bio_open(first->path, nullptr, &member.dev, err);
-
-	if (rc)
-		return rc;
-	rc = check_heartbeats(&member, params, err);
-	bio_close(member.dev);
-	return rc;
-}
-
-/* The heartbeats are on the first extent, and a mount may name any extent. */
-static int check_other_extents(const struct vmfs_member *member, const struct vmfs_unused_params *params,
-			       struct err *err)
-{
-	const char *name = bio_info(member->dev)->name;
-	MEM_AUTO char *dir = path_dirname(name);
-	struct vmfs_sighting self = { .m = *member };
-	struct vmfs_sightings seen = {};
-	int rc;
-
-	if (!dir)
-		return err_set(err, ERR_NOMEM, "cannot look for the other extents");
-	bio_identify(member->dev, params->root, &self.id);
-	if (self.id.is_lun || bio_is_url(name))
-		rc = vmfs_scan_devices(&seen, params->root, err);
-	else
-		rc = vmfs_scan_dir(&seen, dir, nullptr, params->root, err);
-	for (size_t i = 0; !rc && i < seen.n; i++) {
-		const struct vmfs_sighting *other = &seen.v[i];
-
-		if (!vmfs_is_other_extent(&self, other))
-			continue;
-		rc = check_not_mounted(other->path, params->root, true, err);
-		if (!rc && other->m.vol.first_pe == 0)
-			rc = check_sighted_heartbeats(other, params, err);
-		if (rc)
-			err_wrap(err, "it forms one volume with %s", other->path);
-	}
-	vmfs_sightings_fini(&seen);
-	return rc;
-}
-
 /* Returns how many of @members have been filled.  Those with damaged headers are left out. */
 static int read_members(struct bio_dev *dev, struct vmfs_member members[MAX_VOLUMES])
 {
@@ -158,6 +113,76 @@ static int read_members(struct bio_dev *dev, struct vmfs_member members[MAX_VOLU
 		if (!vmfs_member_read(&members[i], nullptr))
 			members[count++] = members[i];
 	return count;
+}
+
+/* The heartbeats are on the first extent, and a mount may name any extent. */
+struct extent_search {
+	struct vmfs_sighting self;
+	const struct vmfs_unused_params *params;
+	struct err *err;
+	int rc;
+};
+
+/* Returns false, so that the caller closes @dev. */
+static bool check_neighbor(void *ctx, struct bio_dev *dev)
+{
+	struct extent_search *search = ctx;
+	const char *name = bio_info(dev)->name;
+	struct vmfs_member members[MAX_VOLUMES];
+	const int count = read_members(dev, members);
+	struct vmfs_sighting other = {};
+
+	bio_identify(dev, search->params->root, &other.id);
+	for (int i = 0; !search->rc && i < count; i++) {
+		other.m = members[i];
+		if (!vmfs_is_other_extent(&search->self, &other))
+			continue;
+		search->rc = check_not_mounted(name, search->params->root, true, search->err);
+		if (!search->rc && other.m.vol.first_pe == 0)
+			search->rc = check_heartbeats(&other.m, search->params, search->err);
+		if (search->rc)
+			err_wrap(search->err, "it forms one volume with %s", name);
+	}
+	return false;
+}
+
+static int scan_neighbors(const struct extent_search *search, struct vmfs_sightings *seen)
+{
+	if (search->self.id.is_lun)
+		return vmfs_scan_devices(seen, search->params->root, search->err);
+	MEM_AUTO char *dir = path_dirname(bio_info(search->self.m.dev)->name);
+
+	if (!dir)
+		return err_set(search->err, ERR_NOMEM, "cannot look for the other extents");
+	return vmfs_scan_dir(seen, dir, nullptr, search->params->root, search->err);
+}
+
+static int check_other_extents(const struct vmfs_member *member, const struct vmfs_unused_params *params,
+			       struct err *err)
+{
+	struct extent_search search = { .self.m = *member, .params = params, .err = err };
+	struct vmfs_sightings seen = {};
+
+	bio_identify(member->dev, params->root, &search.self.id);
+	if (bio_is_url(bio_info(member->dev)->name)) {
+		const int rc = bio_each_sibling(member->dev, check_neighbor, &search, err);
+
+		return rc < 0 ? rc : search.rc;
+	}
+	search.rc = scan_neighbors(&search, &seen);
+	for (size_t i = 0; !search.rc && i < seen.n; i++) {
+		struct bio_dev *dev;
+
+		if (!vmfs_is_other_extent(&search.self, &seen.v[i]))
+			continue;
+		search.rc = bio_open(seen.v[i].path, nullptr, &dev, err);
+		if (search.rc)
+			break;
+		check_neighbor(&search, dev);
+		bio_close(dev);
+	}
+	vmfs_sightings_fini(&seen);
+	return search.rc;
 }
 
 static bool belongs_to(const struct vmfs_member *member, struct vmfs_volume *vol)

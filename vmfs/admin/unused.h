@@ -18,7 +18,8 @@ struct vmfs_unused_params {
 /*
  * Checks that no host uses a volume on @dev, which is about to be overwritten.  ERR_BUSY: this host has mounted it, or
  * a heartbeat is not known to be dead.  A later extent is judged by its volume's first one, if that is among this
- * host's block devices or beside the image file.  A read-only mount on another host leaves no trace.
+ * host's block devices, on the same iSCSI target or beside the image file.  A read-only mount on another host leaves
+ * no trace.
  */
 int vmfs_check_unused(struct bio_dev *dev, const struct vmfs_unused_params *params, struct err *err);
 

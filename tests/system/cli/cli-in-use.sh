@@ -61,6 +61,14 @@ for dir in "$DEV" "$T/images"; do
 	rm "$T/read"
 done
 
+echo "the volume that would grow is mounted itself"
+host_mount a "$DEV/first" rw
+host_mount b "$T/other.img" rw
+status 3 "$VMFS" grow --force --control-dir "$T/ctl-b" "$T/other.img" --extent "$DEV/second"
+grep -q 'mounted on this host' "$T/err" || fail "$(cat "$T/err")"
+host_unmount b
+host_unmount a
+
 echo "a writer that is not in the table of mounts under these names"
 mkdir "$T/elsewhere"
 ln "$T"/images/{first,second} "$T/elsewhere"

@@ -102,3 +102,17 @@ if can_mount; then
 fi
 status 1 "$VMFS" get "$CHAP/0" /lie "$T/no"
 status 0 "$FSCK" "$CHAP/0"
+
+# --force finds the mounted extent among the target's other LUNs
+if can_mount; then
+	truncate -s 1G "$T/first.img" "$T/second.img"
+	start_istgt "$T/first.img" "$T/second.img"
+	"$VMFS" format "$URL/0" "$URL/1" >/dev/null
+	host_mount a "$URL/0" "ro,device=$URL/1"
+	for lun in 0 1; do
+		status 3 "$VMFS" format --force "$URL/$lun"
+		says "mounted on this host"
+	done
+	host_unmount a
+	status 0 "$VMFS" format --force "$URL/1"
+fi
