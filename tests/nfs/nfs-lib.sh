@@ -13,6 +13,17 @@ NFS_ON=()
 declare -A NFS_PROXY_URL=() NFS_PROXY_CONTROL=()
 PATH=$PATH:/usr/sbin:/sbin
 
+# The namespaces have no route to the archive, so the download comes before them.
+nfs_fetch_kernel()
+(
+	OUT=$PWD/guest
+	lacking() { echo "$*" >&2; exit 77; }
+	# shellcheck source=scripts/guest-kernel.sh
+	. "$(dirname "${BASH_SOURCE[0]}")/../../scripts/guest-kernel.sh"
+	mkdir -p "$OUT"
+	fetch_kernel
+)
+
 # Exits with 77 if the server cannot run here.
 nfs_require()
 {
@@ -23,6 +34,7 @@ nfs_require()
 	for program in rpcbind mke2fs python3 "${programs[@]}"; do
 		command -v "$program" >/dev/null || { echo "this needs $program" >&2; exit 77; }
 	done
+	[ "$NFS_SERVER" = ganesha ] || nfs_fetch_kernel || exit
 }
 
 # nfs_namespaces ARGUMENT...: restarts the test in network, mount and PID namespaces of its own.
