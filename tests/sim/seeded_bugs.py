@@ -15,7 +15,7 @@ from typing import NamedTuple
 SOURCE = Path(__file__).resolve().parents[2]
 BUILD = Path("seeded")
 INVARIANTS = "D1 D2 D3 D4 D5 R1 R2 R3 R4 M1 M2 B2 B3 B5 B6".split()
-HELPERS = ["tests/lib/run-test", "tests/interop/snapwrite", "tests/system/rescue/failing-disk"]
+HELPERS = ["tests/lib/run-test", "tests/interop/snapwrite", "tests/system/rescue/failing-disk", "bench/vhost-load"]
 SKIPPED = 77
 
 
@@ -27,7 +27,8 @@ class Bug(NamedTuple):
 
 BUGS = [
     Bug("D1_ANSWER_BEFORE_COMMIT", "tests/unit/mount/check_contract", r"the sector at \d+ is wrong"),
-    Bug("D1_NFS_ANY_VERIFIER", "tests/nfs/nfs-fence.sh", r"a forgotten write was acknowledged"),
+    Bug("D1_NFS_ANY_VERIFIER", "tests/nfs/nfs-fence.sh",
+        r"(a forgotten write was acknowledged|vhost-load: block .* is 0xeeeeeeee)"),
     Bug("D2_STOP_DROPS_REQUESTS", "tests/unit/hv/check_virtio_blk", r":F:.*unanswered_requests_move_with_the_memory"),
     Bug("D3_ZEROING_THINS_DISK", "tests/unit/mount/check_contract", r"keep_the_provisioning.*allocated\(\) == 0"),
     Bug("D4_MERGE_DROPS_MARKS", "tests/unit/snapshot/check_cbt", r"block \d+ is not reported"),
