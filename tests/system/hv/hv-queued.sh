@@ -77,7 +77,8 @@ queue_start()
 	local inode
 
 	install -d -m 700 "$LUNETTE_CONTROL_DIR/claims"
-	# The admission's lock holds the start between its checks and its supervisor.  An operation's token has 33 bytes.
+	# The admission's lock holds the start between its checks and its supervisor.
+	# An operation's token has 33 bytes.
 	coproc CHANGE {
 		python3 -c 'import fcntl, os, sys
 claims, vmx = sys.argv[1:]
