@@ -6,7 +6,6 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "vmfs/admin/unused.h"
 #include "vmfs/ondisk/fmt_lvm.h"
 #include "vmfs/lvm/volume.h"
 
@@ -48,19 +47,6 @@ static uint64_t behind_partition(struct vmfs_fs *fs)
 	return m->partition ? bio_info(m->dev)->size_bytes - (m->off + m->len) : 0;
 }
 
-/* Without force, vmfs_grow() refuses every other volume. */
-static int check_extents_unused(struct vmfs_fs *fs, const struct vmfs_grow_params *p, struct err *err)
-{
-	const struct vmfs_unused_params params = {
-		.root = p->root, .watch = true, .growing = vmfs_get_volume(fs), .progress = p->progress,
-	};
-	int r = 0;
-
-	for (int i = 0; !r && p->force && i < p->nextents; i++)
-		r = vmfs_check_unused(p->extents[i], &params, err);
-	return r;
-}
-
 int verb_grow(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
 	struct bio_dev *devs[LVM_MAX_DEVS];
@@ -76,9 +62,7 @@ int verb_grow(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 	if (r < 0)
 		return r;
 	p.nextents = r;
-	r = check_extents_unused(env->fs, &p, err);
-	if (!r)
-		r = vmfs_grow(env->fs, &p, &g, err);
+	r = vmfs_grow(env->fs, &p, &g, err);
 	for (int i = 0; i < p.nextents && !g.taken; i++)
 		bio_close(devs[i]);
 	if (r)

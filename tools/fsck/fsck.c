@@ -20,7 +20,7 @@
 #include "tools/fsck/fsck_out.h"
 #include "tools/lib/version.h"
 #include "vmfs/admin/clear_hosts.h"
-#include "vmfs/admin/unused.h"
+#include "vmfs/lvm/unused.h"
 
 enum exit_status {
 	EXIT_CLEAN = 0,

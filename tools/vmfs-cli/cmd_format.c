@@ -9,7 +9,7 @@
 #include "common/mem.h"
 #include "tools/lib/cli.h"
 #include "tools/lib/format_checks.h"
-#include "vmfs/admin/unused.h"
+#include "vmfs/lvm/unused.h"
 #include "vmfs/lvm/discover.h"
 #include "vmfs/mkfs/format.h"
 

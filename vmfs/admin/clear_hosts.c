@@ -2,16 +2,10 @@
 /* What hosts left that are gone: heartbeats, journals, locks. */
 #include "vmfs/admin/clear_hosts.h"
 
-#include <string.h>
-#include <time.h>
-
 #include "vmfs/admin/clear_slots.h"
 #include "vmfs/fs/esxi/presence.h"
 #include "vmfs/fs/fs_priv.h"
-
-#define FOREIGN_STILL_MS 20000u
-#define UNKNOWN_STILL_MS 32000u         /* the longest lease that is usual */
-#define POLL_MS 500u
+#include "vmfs/lvm/watch.h"
 
 struct hosts {
 	struct vmfs_volume *vol;
@@ -24,95 +18,10 @@ struct hosts {
 	int n;
 };
 
-/* ---- are they gone ---- */
-
-static int check_absent(struct hosts *h, const struct lkm_host *x, struct err *err)
-{
-	if (x->kind == LKM_HOST_SELF || (x->kind == LKM_HOST_LOCAL_LIVE && !h->p->copy) ||
-	    lkm_present(&h->io, x->slot) > 0)
-		return err_set(err, ERR_BUSY, "heartbeat slot %u: the volume is mounted", x->slot);
-	return 0;
-}
-
-static uint64_t still_ms(const struct hosts *h, const struct lkm_host *x)
-{
-	if (x->kind == LKM_HOST_LOCAL_DEAD)
-		return 0;
-	if (h->p->still_ms)
-		return h->p->still_ms;
-	if (x->kind == LKM_HOST_CORRUPT)
-		return UNKNOWN_STILL_MS;
-	return x->hb.has_ext ? max_u64(x->hb.ext.lease_ms, POLL_MS) : FOREIGN_STILL_MS;
-}
-
-static int nap(struct hosts *h, uint64_t done_ms, uint64_t all_ms, struct err *err)
-{
-	const uint64_t ms = min_u64(POLL_MS, all_ms - done_ms);
-	const struct timespec t = { .tv_sec = (time_t)(ms / 1000),
-				    .tv_nsec = (long)(ms % 1000) * 1000000 };
-
-	if (!progress_report(h->p->progress, "waiting for hosts", done_ms, all_ms, "ms"))
-		return err_set(err, ERR_INTERRUPTED, "interrupted");
-	nanosleep(&t, NULL);
-	return 0;
-}
-
 /* Whom we are to clear away. */
 static bool is_ours_to_clear(const struct hosts *h, const struct lkm_host *x)
 {
-	return h->p->copy || x->kind == LKM_HOST_FOREIGN || x->kind == LKM_HOST_CORRUPT ||
-	       (x->kind == LKM_HOST_REMOTE && x->hb.ext.mode == LKM_FENCE_FILE);
-}
-
-/* Those, and all others if a slot doesn't decode: whose it is can't be told, so nobody may use the volume. */
-static int scan(struct hosts *h, struct lkm_host **v, struct err *err)
-{
-	const int all = lkm_scan(&h->io, &h->rg, v, err);
-	int n = all < 0 ? all : 0;
-	bool destroyed = false;
-
-	for (int i = 0; i < all; i++)
-		destroyed |= (*v)[i].kind == LKM_HOST_CORRUPT;
-	for (int i = 0; i < all; i++)
-		if (destroyed || is_ours_to_clear(h, &(*v)[i]))
-			(*v)[n++] = (*v)[i];
-	return n;
-}
-
-static int same_hosts(const struct lkm_host *a, int na, const struct lkm_host *b, int nb,
-		      struct err *err)
-{
-	for (int i = 0; i < na || i < nb; i++)
-		if (i >= na || i >= nb || a[i].slot != b[i].slot ||
-		    memcmp(a[i].image, b[i].image, HB_BYTES))
-			return err_set(err, ERR_BUSY, "heartbeat slot %u is in use: a host uses this "
-				       "volume", i < nb ? b[i].slot : a[i].slot);
-	return 0;
-}
-
-/* Every slot in use keeps its image for as long as its lease. */
-static int wait_still(struct hosts *h, struct err *err)
-{
-	uint64_t need = 0, start = clock_boot_ns() / 1000000, now = start;
-	int rc = 0;
-
-	for (int i = 0; !rc && i < h->n; i++) {
-		rc = check_absent(h, &h->v[i], err);
-		need = max_u64(need, still_ms(h, &h->v[i]));
-	}
-	while (!rc && now - start < need) {
-		struct lkm_host *again = NULL;
-		int n;
-
-		rc = nap(h, now - start, need, err);
-		if (rc)
-			break;
-		now = clock_boot_ns() / 1000000;
-		n = scan(h, &again, err);
-		rc = n < 0 ? n : same_hosts(h->v, h->n, again, n, err);
-		mem_free(again);
-	}
-	return rc;
+	return h->p->copy || vmfs_host_is_unrecoverable(x);
 }
 
 /* ---- journals ---- */
@@ -224,18 +133,13 @@ static int find_still_hosts(struct hosts *h, struct err *err)
 		return rc;
 	vmfs_volume_lkm_region(h->vol, &h->g, &h->rg);
 	vmfs_volume_lkm_io(h->vol, &h->io);
-	h->n = scan(h, &h->v, err);
-	return h->n < 0 ? h->n : wait_still(h, err);
-}
+	const struct vmfs_watch watch = {
+		.io = h->io, .region = h->rg, .all_hosts = h->p->copy, .still_ms = h->p->still_ms,
+		.progress = h->p->progress,
+	};
 
-int vmfs_watch_hosts(struct vmfs_volume *vol, const struct progress *progress, struct err *err)
-{
-	const struct vmfs_clear_params all_hosts = { .copy = true, .progress = progress };
-	struct hosts h = { .vol = vol, .p = &all_hosts };
-	const int rc = find_still_hosts(&h, err);
-
-	mem_free(h.v);
-	return rc;
+	h->n = vmfs_watch_hosts(&watch, &h->v, err);
+	return h->n < 0 ? h->n : 0;
 }
 
 int vmfs_clear_hosts(struct vmfs_volume *vol, const struct vmfs_clear_params *params,

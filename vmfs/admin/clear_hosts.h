@@ -34,7 +34,5 @@ struct vmfs_cleared {
  */
 int vmfs_clear_hosts(struct vmfs_volume *vol, const struct vmfs_clear_params *params,
 		     struct vmfs_cleared *res, struct err *err);
-/* Only the check, for all hosts: -EBUSY unless each heartbeat stands still for its lease.  Writes nothing. */
-int vmfs_watch_hosts(struct vmfs_volume *vol, const struct progress *progress, struct err *err);
 
 #endif

@@ -48,6 +48,8 @@ int vmfs_scan_dir(struct vmfs_sightings *s, const char *dir, const struct vmfs_p
 		  const char *root, struct err *err);
 /* Add what lies on this machine's block devices: each disk through its uppermost multipath map. */
 int vmfs_scan_devices(struct vmfs_sightings *s, const char *root, struct err *err);
+/* Add what lies where @dev's other extents can be: on the block devices, or beside an image.  Not for a URL. */
+int vmfs_scan_neighbors(struct vmfs_sightings *s, struct bio_dev *dev, const char *root, struct err *err);
 void vmfs_sightings_fini(struct vmfs_sightings *s);
 
 /* Do they say they are extents of one volume?  (Copies of an extent do, too.) */
@@ -61,6 +63,8 @@ bool vmfs_identity_differs(const struct vmfs_sighting *s, char was[128], char is
 bool vmfs_mixes_with_copy(const struct vmfs_sighting *a, const struct vmfs_sighting *b);
 /* Would the two be opened together, as different extents of one volume? */
 bool vmfs_is_other_extent(const struct vmfs_sighting *a, const struct vmfs_sighting *b);
+/* Is @s an extent of @vol, and not known to be a copy of one? */
+bool vmfs_has_extent(struct vmfs_volume *vol, const struct vmfs_sighting *s, const char *root);
 
 /* The block device that is the LUN with this identity: the uppermost multipath map, or any path.
  * Fails if two disks have the identity. */

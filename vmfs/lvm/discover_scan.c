@@ -11,6 +11,7 @@
 #include "common/checked.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/str.h"
 #include "vmfs/lvm/discover.h"
 #include "vmfs/lvm/survey.h"
 #include "vmfs/lvm/volume_priv.h"
@@ -317,6 +318,20 @@ int vmfs_scan_devices(struct vmfs_sightings *s, const char *root, struct err *er
 	return each_device(x.root, scan_device, &x, err);
 }
 
+int vmfs_scan_neighbors(struct vmfs_sightings *s, struct bio_dev *dev, const char *root, struct err *err)
+{
+	struct bio_identity id;
+
+	bio_identify(dev, root, &id);
+	if (id.is_lun || bio_info(dev)->is_block_device)
+		return vmfs_scan_devices(s, root, err);
+	MEM_AUTO char *dir = path_dirname(bio_info(dev)->name);
+
+	if (!dir)
+		return err_set(err, ERR_NOMEM, "cannot look for the other extents");
+	return vmfs_scan_dir(s, dir, NULL, root, err);
+}
+
 /* ---- LUNs by identity ---- */
 
 struct lun_search {
@@ -381,6 +396,20 @@ bool vmfs_is_copy(const struct vmfs_sighting *a, const struct vmfs_sighting *b)
 	return vmfs_same_volume(a, b) && a->m.vol.first_pe == b->m.vol.first_pe &&
 	       vuuid_equal(&a->m.lvm.dev_id, &b->m.lvm.dev_id) &&
 	       disk_compare(&a->id, &b->id) == DISK_DIFFERENT;
+}
+
+bool vmfs_has_extent(struct vmfs_volume *vol, const struct vmfs_sighting *s, const char *root)
+{
+	for (int i = 0; i < vmfs_volume_ndevs(vol); i++) {
+		const struct vmfs_member *own = vmfs_volume_member(vol, i);
+		struct bio_identity disk;
+
+		if (!vuuid_equal(&own->lvm.dev_id, &s->m.lvm.dev_id))
+			continue;
+		bio_identify(own->dev, root, &disk);
+		return disk_compare(&s->id, &disk) != DISK_DIFFERENT;
+	}
+	return false;
 }
 
 static enum disk_match match_own_disk(const struct vmfs_sighting *s)

@@ -9,8 +9,6 @@
  *  - who is registered on a new device, but not on the head, was fenced (or is just leaving), by somebody
  *    who didn't know of that device: he is thrown out there, by whoever gets to know of it.
  */
-#include <string.h>
-
 #include "common/log.h"
 #include "common/mem.h"
 #include "vmfs/lvm/discover.h"
@@ -195,22 +193,12 @@ static void take_sightings(struct finding *f, const struct vmfs_sightings *s)
 static void look(struct finding *f)
 {
 	struct bio_dev *head = f->vol->devs[0].dev;
-	const struct bio_info *in = bio_info(head);
 	struct vmfs_sightings s = { 0 };
 
-	if (bio_is_url(in->name)) {
+	if (bio_is_url(bio_info(head)->name))
 		bio_each_sibling(head, take, f, NULL);
-	} else if (in->is_block_device) {
-		vmfs_scan_devices(&s, "", NULL);
-	} else {
-		const char *slash = strrchr(in->name, '/');
-		MEM_AUTO char *dir = mem_strdup(slash ? in->name : ".");
-
-		if (dir && slash)
-			dir[slash == in->name ? 1 : slash - in->name] = '\0';
-		if (dir)
-			vmfs_scan_dir(&s, dir, NULL, "", NULL);
-	}
+	else
+		vmfs_scan_neighbors(&s, head, "", NULL);
 	take_sightings(f, &s);
 	vmfs_sightings_fini(&s);
 }

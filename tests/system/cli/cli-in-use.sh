@@ -69,6 +69,20 @@ grep -q 'mounted on this host' "$T/err" || fail "$(cat "$T/err")"
 host_unmount b
 host_unmount a
 
+echo "a mounted clone of the volume that would grow, and the extent that the clone has gained"
+cp --sparse=always "$T/other.img" "$T/images/clone"
+truncate -s 1G "$T/images/gained"
+status 0 "$VMFS" grow "$T/images/clone" --extent "$T/images/gained"
+for mode in rw ro; do
+	host_mount a "$T/images/clone" $mode
+	is_protected 'mounted on this host' "$T"/images/{clone,gained}
+	status 3 "$VMFS" grow "$T/other.img" --extent "$T/images/gained"
+	grep -q 'mounted on this host' "$T/err" || fail "$(cat "$T/err")"
+	host_unmount a
+done
+status 0 "$FSCK" "$T/images/clone"
+rm "$T"/images/{clone,gained}
+
 echo "a writer that is not in the table of mounts under these names"
 mkdir "$T/elsewhere"
 ln "$T"/images/{first,second} "$T/elsewhere"

@@ -3,6 +3,7 @@
 #include "vmfs/fs/grow/follow.h"
 #include "vmfs/fs/grow/grow_priv.h"
 #include "vmfs/fs/grow/sysgrow.h"
+#include "vmfs/lvm/unused.h"
 #include "vmfs/lvm/volume_more.h"
 
 void fs_volume_grew(struct vmfs_fs *fs)
@@ -113,12 +114,28 @@ static int grow_run(struct vmfs_fs *fs, const struct vmfs_grow_params *wanted,
 	return rc;
 }
 
+/* This can take a lease, so it runs without locks.  The volume's own extents are left to grow_check(). */
+static int check_extents_unused(struct vmfs_fs *fs, const struct vmfs_grow_params *params, struct err *err)
+{
+	const struct vmfs_unused_params unused = {
+		.root = params->root, .watch = params->force, .growing = fs->vol, .progress = params->progress,
+	};
+	int rc = 0;
+
+	for (int k = 0; !rc && k < params->nextents; k++)
+		if (!grow_has_extent(fs->vol, params, k))
+			rc = vmfs_check_unused(params->extents[k], &unused, err);
+	return rc;
+}
+
 int native_grow(struct vmfs_fs *fs, const struct vmfs_grow_params *params,
 		struct vmfs_grow_result *res, struct err *err)
 {
 	*res = (struct vmfs_grow_result){ .old_bytes = fs->g.volume_bytes,
 					  .old_blocks = fs->res[VMFS_RES_FB].h.num_resources };
-	return (int)COH_RUN(fs, err, grow_run(fs, params, res, err));
+	const int rc = check_extents_unused(fs, params, err);
+
+	return rc ?: (int)COH_RUN(fs, err, grow_run(fs, params, res, err));
 }
 
 static int break_run(struct vmfs_fs *fs, unsigned *broken, struct err *err)

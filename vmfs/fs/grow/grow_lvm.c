@@ -15,6 +15,7 @@
 
 #include "common/checked.h"
 #include "vmfs/fs/grow/grow_priv.h"
+#include "vmfs/lvm/discover.h"
 #include "vmfs/ondisk/disk_id.h"
 
 #define MAX_UNITS ((uint64_t)1 << 18)   /* 64 TiB */
@@ -185,20 +186,12 @@ static int check_new(struct vmfs_fs *fs, const struct vmfs_grow_params *p, int k
 
 bool grow_has_extent(struct vmfs_volume *vol, const struct vmfs_grow_params *p, int k)
 {
-	struct bio_identity disk, other;
-	struct vmfs_member found;
+	struct vmfs_sighting found = {};
 
-	if (vmfs_member_find(p->extents[k], NULL, &found, 1, NULL) < 1 || vmfs_member_read(&found, NULL))
+	if (vmfs_member_find(p->extents[k], NULL, &found.m, 1, NULL) < 1 || vmfs_member_read(&found.m, NULL))
 		return false;
-	bio_identify(p->extents[k], p->root, &disk);
-	for (int i = 0; i < vmfs_volume_ndevs(vol); i++) {
-		const struct vmfs_member *m = vmfs_volume_member(vol, i);
-
-		bio_identify(m->dev, p->root, &other);
-		if (vuuid_equal(&m->lvm.dev_id, &found.lvm.dev_id))
-			return disk_compare(&disk, &other) != DISK_DIFFERENT;
-	}
-	return false;
+	bio_identify(p->extents[k], p->root, &found.id);
+	return vmfs_has_extent(vol, &found, p->root);
 }
 
 int grow_check(struct vmfs_fs *fs, const struct vmfs_grow_params *p, struct err *err)

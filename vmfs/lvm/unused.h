@@ -11,7 +11,7 @@ struct vmfs_volume;
 struct vmfs_unused_params {
 	const char *root;	     /* as for bio_identity() */
 	bool watch;		     /* a heartbeat counts as dead once it has stood still for its lease */
-	struct vmfs_volume *growing; /* may be NULL; its own extents are left to vmfs_grow() */
+	struct vmfs_volume *growing; /* may be NULL; its use does not protect what an interrupted growth has left */
 	const struct progress *progress;
 };
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "vmfs/admin/unused.h"
+#include "vmfs/lvm/unused.h"
 
 #include <limits.h>
 #include <stdio.h>
@@ -9,10 +9,9 @@
 #include "common/mem.h"
 #include "common/mounts.h"
 #include "common/str.h"
-#include "lockmgr/lockmgr.h"
-#include "vmfs/admin/clear_hosts.h"
 #include "vmfs/lvm/discover.h"
 #include "vmfs/lvm/volume.h"
+#include "vmfs/lvm/watch.h"
 #include "vmfs/ondisk/fmt_fs.h"
 
 #define MAX_VOLUMES 16 /* on one disk */
@@ -64,17 +63,18 @@ static int check_not_mounted(const char *device, const char *root, bool holds_vo
 	return 0;
 }
 
-static int check_no_heartbeat(struct vmfs_volume *vol, const struct vmfs_geom *geom, struct err *err)
+static int check_hosts_gone(struct vmfs_volume *vol, const struct vmfs_geom *geom,
+			    const struct vmfs_unused_params *params, struct err *err)
 {
+	struct vmfs_watch watch = { .all_hosts = true, .progress = params->progress };
 	MEM_AUTO struct lkm_host *hosts = nullptr;
-	struct lkm_region region;
-	struct lkm_io io;
 
-	vmfs_volume_lkm_io(vol, &io);
-	vmfs_volume_lkm_region(vol, geom, &region);
-	const int count = lkm_scan(&io, &region, &hosts, err);
+	vmfs_volume_lkm_io(vol, &watch.io);
+	vmfs_volume_lkm_region(vol, geom, &watch.region);
+	const int count =
+		params->watch ? vmfs_watch_hosts(&watch, &hosts, err) : lkm_scan(&watch.io, &watch.region, &hosts, err);
 
-	for (int i = 0; i < count; i++)
+	for (int i = 0; !params->watch && i < count; i++)
 		if (hosts[i].kind != LKM_HOST_LOCAL_DEAD)
 			return err_set(err, ERR_BUSY,
 				       "heartbeat slot %u is in use (%s); unmount the volume on every host, or use "
@@ -94,7 +94,7 @@ static int check_heartbeats(struct vmfs_member *first, const struct vmfs_unused_
 	if (vmfs_volume_open_members(first, 1, VMFS_VOLUME_PARTIAL, &vol, nullptr))
 		return 0;
 	if (!vmfs_volume_read_desc(vol, &desc, &geom, nullptr))
-		rc = params->watch ? vmfs_watch_hosts(vol, params->progress, err) : check_no_heartbeat(vol, &geom, err);
+		rc = check_hosts_gone(vol, &geom, params, err);
 	vmfs_volume_disown(vol);
 	vmfs_volume_close(vol);
 	return rc;
@@ -123,6 +123,11 @@ struct extent_search {
 	int rc;
 };
 
+static bool is_growing(const struct vmfs_sighting *extent, const struct vmfs_unused_params *params)
+{
+	return params->growing && vmfs_has_extent(params->growing, extent, params->root);
+}
+
 /* Returns false, so that the caller closes @dev. */
 static bool check_neighbor(void *ctx, struct bio_dev *dev)
 {
@@ -135,7 +140,7 @@ static bool check_neighbor(void *ctx, struct bio_dev *dev)
 	bio_identify(dev, search->params->root, &other.id);
 	for (int i = 0; !search->rc && i < count; i++) {
 		other.m = members[i];
-		if (!vmfs_is_other_extent(&search->self, &other))
+		if (!vmfs_is_other_extent(&search->self, &other) || is_growing(&other, search->params))
 			continue;
 		search->rc = check_not_mounted(name, search->params->root, true, search->err);
 		if (!search->rc && other.m.vol.first_pe == 0)
@@ -146,30 +151,18 @@ static bool check_neighbor(void *ctx, struct bio_dev *dev)
 	return false;
 }
 
-static int scan_neighbors(const struct extent_search *search, struct vmfs_sightings *seen)
-{
-	if (search->self.id.is_lun)
-		return vmfs_scan_devices(seen, search->params->root, search->err);
-	MEM_AUTO char *dir = path_dirname(bio_info(search->self.m.dev)->name);
-
-	if (!dir)
-		return err_set(search->err, ERR_NOMEM, "cannot look for the other extents");
-	return vmfs_scan_dir(seen, dir, nullptr, search->params->root, search->err);
-}
-
-static int check_other_extents(const struct vmfs_member *member, const struct vmfs_unused_params *params,
+static int check_other_extents(const struct vmfs_sighting *extent, const struct vmfs_unused_params *params,
 			       struct err *err)
 {
-	struct extent_search search = { .self.m = *member, .params = params, .err = err };
+	struct extent_search search = { .self = *extent, .params = params, .err = err };
 	struct vmfs_sightings seen = {};
 
-	bio_identify(member->dev, params->root, &search.self.id);
-	if (bio_is_url(bio_info(member->dev)->name)) {
-		const int rc = bio_each_sibling(member->dev, check_neighbor, &search, err);
+	if (bio_is_url(bio_info(extent->m.dev)->name)) {
+		const int rc = bio_each_sibling(extent->m.dev, check_neighbor, &search, err);
 
 		return rc < 0 ? rc : search.rc;
 	}
-	search.rc = scan_neighbors(&search, &seen);
+	search.rc = vmfs_scan_neighbors(&seen, extent->m.dev, params->root, err);
 	for (size_t i = 0; !search.rc && i < seen.n; i++) {
 		struct bio_dev *dev;
 
@@ -185,26 +178,21 @@ static int check_other_extents(const struct vmfs_member *member, const struct vm
 	return search.rc;
 }
 
-static bool belongs_to(const struct vmfs_member *member, struct vmfs_volume *vol)
-{
-	return vol && vuuid_equal(&member->vol.uuid, &vmfs_volume_lvm_vol(vol, 0)->uuid);
-}
-
 int vmfs_check_unused(struct bio_dev *dev, const struct vmfs_unused_params *params, struct err *err)
 {
 	const char *name = bio_info(dev)->name;
 	struct vmfs_member members[MAX_VOLUMES];
 	const int count = read_members(dev, members);
-
-	if (count == 1 && belongs_to(&members[0], params->growing))
-		return 0;
+	struct vmfs_sighting extent = {};
 	int rc = check_not_mounted(name, params->root, count > 0, err);
 
+	bio_identify(dev, params->root, &extent.id);
 	for (int i = 0; !rc && i < count; i++) {
-		if (members[i].vol.first_pe == 0)
-			rc = check_heartbeats(&members[i], params, err);
-		if (!rc && members[i].vol.num_devs > 1)
-			rc = check_other_extents(&members[i], params, err);
+		extent.m = members[i];
+		if (extent.m.vol.first_pe == 0)
+			rc = check_heartbeats(&extent.m, params, err);
+		if (!rc && extent.m.vol.num_devs > 1)
+			rc = check_other_extents(&extent, params, err);
 	}
 	if (rc)
 		err_wrap(err, "cannot overwrite %s", name);
