@@ -80,6 +80,14 @@ struct survey {
 	char parent[PATH_MAX]; /* of the last disk */
 };
 
+/* A crash must not undo a time that the saved memory records, or the file would seem to have been written. */
+static bool take_stamp(struct snap_file *file, bool seal, struct snap_stamp *stamp)
+{
+	if (!file->ops->stamp || file->ops->stamp(file, seal, stamp, NULL))
+		return false;
+	return !seal || !file->ops->flush(file, NULL);
+}
+
 /* A merge changes the content ID of the base disk, and so makes its files different ones. */
 static void add_flat_file(struct survey *s, const char *path, uint32_t cid)
 {
@@ -90,7 +98,7 @@ static void add_flat_file(struct survey *s, const char *path, uint32_t cid)
 
 	if (!name || s->store->ops->open(s->store, path, SNAP_LOOK, &file, NULL))
 		return;
-	if (file->ops->stamp && !file->ops->stamp(file, s->seal, &stamp, NULL)) {
+	if (take_stamp(file, s->seal, &stamp)) {
 		const uint32_t identity = add_text(cid, name);
 
 		s->names += identity;

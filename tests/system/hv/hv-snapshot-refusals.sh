@@ -87,6 +87,26 @@ counter_image "$T/counter.img"
 mount_volume -o rw
 mkdir "$MNT/other"
 
+echo "saved memory survives a crash right after it was saved"
+for save in suspend 'snapshot create --memory'; do
+	VMX=$MNT/other/crashed/crashed.vmx
+	hv create crashed --dir "$MNT/other" --memory 16 --system-image "$T/counter.img"
+	hv start "$VMX"
+	# shellcheck disable=SC2086  # several words
+	hv $save "$VMX"
+	daemon=$(server_pid)
+	kill -KILL "$daemon"
+	await gone "$daemon"
+	[ "$save" = suspend ] || hv stop-all --hard
+	umount -l "$MNT"
+	mount_volume -o rw
+	[ "$save" = suspend ] || hv snapshot revert "$VMX" 1
+	equal "$(field "$VMX" .state)" suspended
+	hv resume "$VMX"
+	hv stop --hard "$VMX"
+	rm -r "$MNT/other/crashed"
+done
+
 echo "an option of another subcommand"
 new_vm vm
 changes_nothing 2 description snapshot delete-all "$VMX" --description temporary
