@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Run by costs.sh, optionally with the names of dimensions.  A slow machine only widens the bounds."""
+"""Run by costs.sh, optionally with the names of dimensions."""
 import contextlib
 import os
 import sys
@@ -13,6 +13,7 @@ SAMPLE = [*VMS, "vms", "datastores"]  # outside the full tier, because each site
 IDLE_S = 20
 IDLE_THREADS = 25  # that a host creates in a second
 MARGIN = 2
+ROUNDS = 3
 SLACK = {"commands": 500, "bytes": 4 << 20, "threads": 200}  # for reading a changed VM again
 IDLE_SLACK = {"commands": 50, "bytes": 1 << 20, "threads": 50}
 
@@ -83,16 +84,32 @@ def check_idle(dimension, site):
     return [verdict(dimension, f"idle {unit}", *result) for unit, result in results.items()]
 
 
-def check_operations(dimension, site, costs, base):
-    """A host rereads a VM's files some seconds after a change, so that cost can fall into any later operation."""
-    verdicts = []
+def usage(dimension, site, costs, base):
+    """Returns the value and the bound of each operation and unit."""
+    results = {}
     for operation, cost in costs.items():
         for unit, rate in idle_rates(site).items():
             growth = GROWTH.get(dimension, {}).get((operation, unit), 1)
             idle = rate * (cost.seconds + 1) * (1 if unit == "threads" else len(site.datastores))
             bound = growth * (MARGIN * busiest(base[operation], unit) + SLACK[unit]) + idle
-            verdicts.append(verdict(dimension, f"{operation}, {unit}", busiest(cost, unit), bound))
-    return verdicts
+            results[f"{operation}, {unit}"] = busiest(cost, unit), bound
+    return results
+
+
+def check_operations(dimension, site, base):
+    """
+    A host rereads a VM three seconds after a change, so a slow operation can include several readings.  Those only
+    add, while a cost that grows with the site is in every round.  So the lowest round counts.
+    """
+    lowest = {}
+    for name in [dimension, *(f"{dimension}{n}" for n in range(2, ROUNDS + 1))]:
+        costs = run_operations(site, name, **VMS.get(dimension, {}))
+        for what, result in usage(dimension, site, costs, base).items():
+            lowest[what] = min(result, lowest.get(what, result), key=lambda pair: pair[0] / pair[1])
+        if all(value <= bound for value, bound in lowest.values()):
+            break
+        print(f"{dimension}: the VM {name} has exceeded a bound", flush=True)
+    return [verdict(dimension, what, *result) for what, result in lowest.items()]
 
 
 def main():
@@ -101,13 +118,13 @@ def main():
         base = run_operations(site, "base")
         verdicts = []
         for dimension in filter(VMS.get, wanted):
-            verdicts += check_operations(dimension, site, run_operations(site, dimension, **VMS[dimension]), base)
+            verdicts += check_operations(dimension, site, base)
             site.must(1, "start", dimension)
         verdicts += check_idle("disks and snapshots", site)
         site.do("site_check")
     for dimension in filter(SITES.get, wanted):
         with contextlib.closing(Site(**BASE | SITES[dimension])) as site:
-            verdicts += check_operations(dimension, site, run_operations(site, "base"), base)
+            verdicts += check_operations(dimension, site, base)
             verdicts += check_idle(dimension, site)
     return all(verdicts)
 
