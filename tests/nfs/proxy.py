@@ -279,7 +279,8 @@ class Proxy:
 async def main():
     proxy = Proxy()
     servers = [await asyncio.start_server(serve, "127.0.0.1", 0) for serve in (proxy.accept, proxy.control)]
-    print(*(server.sockets[0].getsockname()[1] for server in servers), flush=True)
+    line = " ".join(str(server.sockets[0].getsockname()[1]) for server in servers) + "\n"
+    print(line, end="", flush=True)  # in one write, because a test may read the file at any moment
     await servers[0].serve_forever()
 
 
