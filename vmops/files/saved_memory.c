@@ -85,7 +85,10 @@ static bool take_stamp(struct snap_file *file, bool seal, struct snap_stamp *sta
 {
 	if (!file->ops->stamp || file->ops->stamp(file, seal, stamp, NULL))
 		return false;
-	return !seal || !file->ops->flush(file, NULL);
+	/* The time counts even if this fails, so that a later write is still noticed. */
+	if (seal)
+		(void)file->ops->flush(file, NULL);
+	return true;
 }
 
 /* A merge changes the content ID of the base disk, and so makes its files different ones. */
