@@ -33,7 +33,6 @@ info() { "$VMFS" info --json --control-dir "$T/ctl-$1" "$T/mnt-$1" | jq -r ".$2"
 has_state() { [ "$(info "$1" host_state)" = "$2" ]; }
 overwrite() { dd if="$T/new" of="$T/mnt-$1/disk" bs=4k oflag=direct conv=notrunc,fsync status=none; }
 slot_lba() { echo $((FIRST_SLOT_LBA + $(sed -n 's/.*joined: slot \([0-9]*\).*/\1/p' "$T/log-$1"))); }
-has_recovered() { [ "$(grep -c "recovered in" "$T/log-$1")" = "$2" ]; }
 has_waited_or_ended() { grep -q "still waiting" "$T/log-$1" || ! kill -0 "$2" 2>/dev/null; }
 
 # fill FILE: allocates all free blocks, without writing to them.
@@ -258,7 +257,9 @@ if [ -n "${LUNETTE_SLOW:-}" ]; then
 	array_await has_state $wiper fenced
 	array heal
 	fill "$T/mnt-$other/filler"
-	array_await has_recovered $other 2
+	# The slot of b is free by now, so only the journal of $wiper names the block.
+	array_await grep -q "recovered in" "$T/log-$other"
+	grep "vmfs: slot .* 1 orphans" "$T/log-$other"
 	stops b fenced
 	stops $wiper fenced
 	finish $other
