@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Receives the reports of guest.c.  Prints "BOOT STEP" for each, and a sentence for each one that is wrong."""
 import asyncio
+import sys
 
 boots = 0
 acknowledged = 0
@@ -19,8 +20,8 @@ async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
         elif not first and step != acknowledged + 1:
             print(f"step {step} follows {acknowledged}")
         acknowledged, first = step, False
-        print(boot, step, flush=True)
-    print(f"boot {boot} closed its connection", flush=True)
+        print(boot, step)
+    print(f"boot {boot} closed its connection")
     writer.close()
 
 
@@ -29,4 +30,6 @@ async def main() -> None:
     await server.serve_forever()
 
 
+# Tests read the output at any moment, so each line is one write, also with PYTHONUNBUFFERED.
+sys.stdout = open(sys.stdout.fileno(), "w", buffering=1, closefd=False)
 asyncio.run(main())
