@@ -309,7 +309,9 @@ class B_Generated(Case):
                     with self.subTest(name, args=args):
                         if name not in ("task.list", "events", "watch"):
                             self.assert_no_leak(reply, json.dumps(args))
-                        if name not in OPEN or (argument in ("vm", "vms", "pool", "folder", "dir") and value):
+                        if name == "batch.list" and args == {"vms": [THEIRS["uid"]]}:
+                            self.assertEqual(reply.json, {"vms": []})  # as for the ID of a VM that is gone
+                        elif name not in OPEN or (argument in ("vm", "vms", "pool", "folder", "dir") and value):
                             self.assertIn(reply.status, (400, 403), reply.body)
                     if reply.status == 200 and operation["changes"]:
                         self.remove_new_vms()
