@@ -280,14 +280,14 @@ static const struct rule {
 	{ "extend", "vm disk size expect", RIGHT_OWN, check_set },
 	{ "rename", "vm name", RIGHT_OWN, NULL },
 	{ "template", "vm undo", RIGHT_OWN, NULL },
-	{ "delete", "vm all_disks", RIGHT_OWN, NULL },
+	{ "delete", "vm all_disks only", RIGHT_OWN, NULL },
 	{ "delete.plan", "vm vms", RIGHT_OWN, check_vms },
 
 	{ "snapshot.create", "vm name description memory no_quiesce require_quiesce wait", RIGHT_OWN, check_snapshot },
 	{ "snapshot.rename", "vm id name description wait", RIGHT_OWN, check_snapshot },
 	{ "snapshot.revert", "vm id wait", RIGHT_OWN, NULL },
 	{ "snapshot.delete", "vm id if_there wait", RIGHT_OWN, NULL },
-	{ "snapshot.delete-all", "vm wait", RIGHT_OWN, NULL },
+	{ "snapshot.delete-all", "vm wait only", RIGHT_OWN, NULL },
 	{ "snapshot.consolidate", "vm wait", RIGHT_OWN, NULL },
 
 	{ "disk.info", "path format", 0, check_disk_query },

@@ -32,9 +32,20 @@ static bool reopen_refused(json_t *rows, size_t *done)
 	return true;
 }
 
+/* The batch's argument "victims" has the argument "only" of each VM, by its ID.  A VM that it lacks may lose nothing.
+ */
+static json_t *confirmation_of(const struct batch_step *s)
+{
+	const json_t *victims = json_object_get(s->batch->c->args, "victims");
+
+	if (!victims)
+		return NULL;
+	return json_pack("{s:o}", "only", json_deep_copy(json_object_get(victims, s->uid)) ?: json_array());
+}
+
 static int delete_vm(struct batch_step *s)
 {
-	const int r = batch_step_run(s, NULL);
+	const int r = batch_step_run(s, confirmation_of(s));
 
 	if (r && s->err.cause == ERR_REFUSED)
 		js_bool(s->row, "refused", true);
@@ -66,6 +77,8 @@ static int op_batch(struct vm_call *c)
 
 	if (r)
 		return r;
+	if (json_object_get(c->args, "victims") && !str_equal(operation, "delete"))
+		return err_set(c->err, ERR_INVALID, "the argument \"victims\" applies only to the operation delete");
 	if (batch_destroys(b.kind, b.arguments) && !batch_names_ids(c->args))
 		return err_set(c->err, ERR_REFUSED,
 			       "%s destroys data, so its VMs must be given by their IDs; list them with batch.list",
@@ -87,7 +100,7 @@ static int op_batch(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "batch",
 	  .args = VM_ARGS(VM_ARG("operation", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("arguments", VM_ARG_OBJECT, 0),
-			  BATCH_SELECTION_ARGS, BATCH_PACE_ARGS, BATCH_CALLER_ARG),
+			  VM_ARG("victims", VM_ARG_OBJECT, 0), BATCH_SELECTION_ARGS, BATCH_PACE_ARGS, BATCH_CALLER_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_OPERATOR | VM_OP_UNHURRIED,
 	  .output = BATCH_OUTPUT,
 	  .run = op_batch },

@@ -175,7 +175,7 @@ static int find_own_files(struct vm_call *c, json_t *own, json_t *disks, json_t 
 			    !vm_datastore_check(c->env, f->path, NULL))
 				json_object_set_nocheck(disks, f->path, json_null());
 			else if (f->kind == VM_FILE_DISK)
-				vm_warn(c, "%s is kept: it is outside the VM's directory", f->path);
+				vm_warn(c, "%s is not deleted with this VM: it is in another directory", f->path);
 		} else if (!access(f->path, F_OK)) {
 			json_object_set_nocheck(own, f->path, json_null());
 			if (f->kind == VM_FILE_DISK)
@@ -241,6 +241,37 @@ static void report_unused_parents(struct vm_call *c, json_t *parents)
 		vm_warn(c, "%s is kept, although this was its last linked clone; see 'hv waste'", path);
 }
 
+/* Returns the file names of the disks and snapshots among @own. */
+static json_t *list_victims(json_t *own, const json_t *disks)
+{
+	json_t *names = json_array(), *unused;
+	const char *path;
+
+	json_object_foreach(own, path, unused)
+		if (json_object_get(disks, path) || str_ends_nocase(path, ".vmsn"))
+			json_array_append_new(names, js_utf8(path_basename(path)));
+	return names;
+}
+
+/* The argument "only" has the "victims" of the plan that a user has confirmed. */
+static int check_confirmed(struct vm_call *c, json_t *own, const json_t *disks)
+{
+	const json_t *only = json_object_get(c->args, "only");
+	json_auto_t *victims = only ? list_victims(own, disks) : NULL;
+	json_t *name;
+	size_t i;
+
+	if (only && js_flag(c->args, "all_disks"))
+		return err_set(c->err, ERR_INVALID, "a plan has no disks in other directories; omit only or all_disks");
+	json_array_foreach(victims, i, name)
+		if (string_index(only, json_string_value(name)) < 0)
+			return err_set(
+				c->err, ERR_STALE,
+				"the VM is not deleted, because the confirmation did not include %s; confirm again",
+				json_string_value(name));
+	return 0;
+}
+
 static int op_delete(struct vm_call *c)
 {
 	json_auto_t *own = json_object(), *disks = json_object(), *parents = json_object();
@@ -253,6 +284,8 @@ static int op_delete(struct vm_call *c)
 		r = find_own_files(c, own, disks, parents);
 	if (!r)
 		r = check_dependents(c, own);
+	if (!r)
+		r = check_confirmed(c, own, disks);
 	if (!r && unlink(c->vmx))
 		r = err_sys(c->err, errno, "cannot delete %s", c->vmx);
 	if (r)
@@ -320,6 +353,9 @@ static int op_plan(struct vm_call *c)
 		if (drive->kind == HV_DRIVE_DISK && drive->path)
 			plan_disk(c, drive, disks, &users);
 	js_u64(c->result, "snapshots", json_array_size(json_object_get(listed, "snapshots")));
+	for (size_t i = 0; i < users.n; i++)
+		json_object_del(own, users.user[i].path);
+	json_object_set_new(c->result, "victims", list_victims(own, disks));
 	vm_users_filter(&users, is_dependent, NULL);
 	js_bool(c->result, "has_clones", users.n > 0);
 	return 0;
@@ -351,8 +387,10 @@ static int recover(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "delete",
 	  .summary = "delete a VM with its disks and snapshots",
-	  .args = VM_ARGS(VM_TARGET, { "all_disks", VM_ARG_FLAG, 0, NULL,
-				       "also its disks in other directories, unless another VM uses them" }),
+	  .args = VM_ARGS(VM_TARGET,
+			  { "all_disks", VM_ARG_FLAG, 0, NULL,
+			    "also its disks in other directories, unless another VM uses them" },
+			  VM_ARG("only", VM_ARG_NAMES, 0)),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY |
 		   VM_OP_DESTROYS,
 	  .lock = VM_LOCK_VM,

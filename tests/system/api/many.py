@@ -55,6 +55,18 @@ class Rights(unittest.TestCase):
                              .replace(value.encode(), b"") for value in (present, absent))
             self.assertEqual(first, second)
 
+    def test_a_deletion_keeps_to_its_plan(self) -> None:
+        uid = must(admin, "status", vm="b")["uid"]
+        victims = must(owner, "delete.plan", vm="b")["victims"]
+        snapshot = must(admin, "snapshot.create", vm="b", name="later")["id"]
+        for operation, only in (("delete", victims), ("snapshot.delete-all", [])):
+            self.assertEqual(call(owner, operation, vm="b", only=only).json["error"]["class"], "STALE")
+        for given in ({uid: victims}, {}, {uid: "all"}):
+            self.assertEqual(states(owner, "batch", operation="delete", vms=[uid], victims=given), {"b": "failed"})
+        self.refused(400, owner, "delete", vm="b", only=victims, all_disks=True)
+        self.refused(400, owner, "batch", operation="stop", vms=[uid], victims={})
+        must(owner, "snapshot.delete", vm="b", id=snapshot)
+
     def test_destruction_needs_ids(self) -> None:
         self.assertIn(b"by their IDs", call(admin, "batch", operation="delete", all=True).body)
         self.assertEqual(len(must(admin, "batch.list", all=True)["vms"]), 4)

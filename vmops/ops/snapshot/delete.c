@@ -75,6 +75,24 @@ static int op_consolidate(struct vm_call *c)
 	return snapshot_session_end(&s, r);
 }
 
+/* The argument "only" has the IDs of the snapshots that a user has agreed to lose. */
+static int check_confirmed(struct vm_call *c, const struct snap_vm *vm)
+{
+	const json_t *only = json_object_get(c->args, "only");
+	struct snap_vm_info info;
+	char id[PATH_MAX];
+
+	for (size_t i = 0; only && i < snap_vm_count(vm); i++) {
+		snap_vm_info(vm, i, &info);
+		if (string_index(only, path_format(id, "%u", info.uid)) < 0)
+			return err_set(
+				c->err, ERR_STALE,
+				"no snapshot is deleted, because the confirmation did not include %s; confirm again",
+				info.name);
+	}
+	return 0;
+}
+
 static int op_delete_all(struct vm_call *c)
 {
 	struct snapshot_session s;
@@ -85,6 +103,8 @@ static int op_delete_all(struct vm_call *c)
 	snapshot_session_begin(&s, c);
 	r = snapshot_session_open_for_merge(&s);
 	had_snapshots = !r && snap_vm_count(s.vm);
+	if (!r)
+		r = check_confirmed(c, s.vm);
 	if (!r)
 		r = snapshot_check_deltas_unshared(c, ALL_OWN_DELTAS);
 	if (!r)
@@ -111,7 +131,7 @@ static const struct vm_op operations[] = {
 	  .recover = snapshot_recover_change },
 	{ .name = "snapshot.delete-all",
 	  .summary = "delete all snapshots",
-	  .args = VM_ARGS(VM_TARGET, SNAPSHOT_WAIT_ARG),
+	  .args = VM_ARGS(VM_TARGET, SNAPSHOT_WAIT_ARG, VM_ARG("only", VM_ARG_NAMES, 0)),
 	  .flags = SNAPSHOT_CHANGE | VM_OP_MERGES,
 	  .lock = VM_LOCK_VM,
 	  .run = op_delete_all,
