@@ -36,7 +36,7 @@ export interface Task {
   ended?: number;
   percent?: number;
   cancel_requested?: boolean;
-  error?: { desc: string };
+  error?: { class: string; desc: string };
   result?: { warnings?: string[]; vmx?: string; name?: string; path?: string; summary?: string; vms?: Outcome[] };
 }
 /** What a task on many VMs has done with one of them. */
@@ -87,6 +87,9 @@ export const logoutReason = new Store("");
 export const notices = new Store<Notice[]>([]);
 const changes = new Store(0);
 let loggingOut = false;
+/** The changes that this page has asked for, and whose end it has not seen. */
+let awaited = 0;
+let hasLostChange = false;
 let operations: Record<string, { role: string; operator: boolean; owner?: boolean }> = {};
 
 export const isAdmin = (): boolean => session.value?.role === "admin";
@@ -108,7 +111,6 @@ export function notify(text: string, kind: Notice["kind"]): void {
   notices.set([...notices.value.filter((other) => other.text !== text).slice(-2), notice]);
   if (kind !== "error") setTimeout(() => dismiss(notice), NOTICE_MS);
 }
-addEventListener("hashchange", () => notices.set(notices.value.filter((notice) => notice.kind !== "error")));
 export const report = (error: Error): void => notify(error.message, "error");
 
 export interface Transfer {
@@ -149,6 +151,7 @@ function request<T>(method: string, url: string, body?: object, options: Request
         logoutReason.set(
           "Your session has ended: it has expired, your account has changed, or the host daemon was restarted.",
         );
+        hasLostChange = awaited > 0;
         session.set(null);
       }
       if (xhr.status < 300) resolve(xhr.response);
@@ -162,6 +165,8 @@ async function readOperations(): Promise<void> {
   ({ operations } = await request<{ operations: typeof operations }>("GET", "/api/operations"));
 }
 
+const LOST_CHANGE = "The last session ended during a change, whose outcome is unknown. See Tasks before you repeat it.";
+
 /** Without credentials, resumes the session in the browser's cookie. */
 export async function logIn(credentials?: object): Promise<void> {
   const opened = await request<Session>(credentials ? "POST" : "GET", "/api/session", credentials);
@@ -169,6 +174,8 @@ export async function logIn(credentials?: object): Promise<void> {
   notices.set([]);
   logoutReason.set("");
   session.set(opened);
+  if (hasLostChange) notify(LOST_CHANGE, "error");
+  hasLostChange = false;
 }
 
 export async function logOut(): Promise<void> {
@@ -221,8 +228,7 @@ async function insist<T>(send: () => Promise<T>, hasBegun: boolean): Promise<T> 
   }
 }
 
-/** Runs an operation as a task, and returns that once it has ended.  One that fails in part also has a result. */
-export async function runToEnd(operation: string, args: object): Promise<Task> {
+async function followTask(operation: string, args: object): Promise<Task> {
   const options = { key: crypto.randomUUID(), timeoutMs: ANSWER_MS };
   const { id } = await insist(() => request<Task>("POST", `/api/task/${operation}`, args, options), false);
   let task: Task | undefined;
@@ -235,9 +241,19 @@ export async function runToEnd(operation: string, args: object): Promise<Task> {
   return task;
 }
 
-/** The same, but a failure is thrown.  Shows the task's warnings, unless the page says the same. */
+/** Runs an operation as a task, and returns that once it has ended.  One that fails in part also has a result. */
+export function runToEnd(operation: string, args: object): Promise<Task> {
+  awaited++;
+  return followTask(operation, args).finally(() => awaited--);
+}
+
+/** The request rests on a state that has changed, so the same one would fail again. */
+export class Outdated extends Error {}
+
+/** As runToEnd(), but a failure is thrown.  Shows the task's warnings, unless the page says the same. */
 export async function run(operation: string, args: object = {}, quiet = false): Promise<Task["result"]> {
   const task = await runToEnd(operation, args);
+  if (task.error?.class === "STALE") throw new Outdated(reword(task.error.desc));
   if (task.error) throw new Error(reword(task.error.desc));
   for (const text of (!quiet && task.result?.warnings) || []) notify(reword(text), "warning");
   return task.result;

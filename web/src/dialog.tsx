@@ -2,7 +2,7 @@
 // Modal forms and confirmations.
 import { type ComponentChildren as Children, createContext } from "preact";
 import { useContext, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { report, run, session, Store, type Transfer } from "./api";
+import { Outdated, report, run, session, Store, type Transfer } from "./api";
 import { matches, Problem, Search } from "./widgets";
 import { reword } from "./wording";
 
@@ -114,6 +114,10 @@ const SUBJECTS: [RegExp, string[]][] = [
   [/may not use the datastore/, ["dir", "datastore", "pool"]],
   [/may not use the network/, ["network", "add_nic", "networkName", "pool"]],
   [/nfs:\/\//, ["share"]],
+  [/a password must /, ["password"]],
+  [/a disk of \d+ bytes/, ["disk", "size"]],
+  [/cannot be the name of /, ["name"]],
+  [/^cannot attach /, ["attach_disk"]],
 ];
 
 function fieldOfSubject(message: string, form: HTMLFormElement): string | undefined {
@@ -127,6 +131,7 @@ const ARGUMENT = /--([a-z][a-z-]+)|the OVF property "([^"]+)"|\b([a-z]\w*(?:[.:]
 /** Calls the arguments in a message by the labels of their fields, and assigns it to the first of those. */
 function failureOf(error: Error, form: HTMLFormElement): Failure {
   if (error instanceof FieldError) return { error: error.message, field: error.field };
+  if (error instanceof Outdated) return { error: `${error.message.split("; ")[0]}; cancel, and open the dialog again` };
   const named: string[] = [];
   const text = error.message.replace(ARGUMENT, (whole, option, property, key) => {
     const name = option?.replaceAll("-", "_") ?? property ?? key;

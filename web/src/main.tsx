@@ -139,7 +139,9 @@ function useRemoval(page: Page, id: string | undefined, known?: Inventory): bool
     const timer = setTimeout(() => {
       // The user may have left already: the address changes before this effect is cleaned up.
       if (readRoute()[1] !== gone.id) return;
-      location.replace(link(page.list!));
+      // This is no "hashchange", so an error stays that the user may not have read.
+      markVisited(link(page.list!));
+      route.set(readRoute());
       notify(`${gone.name} is no longer in the inventory.`, "warning");
     }, REMOVAL_MS);
     return () => clearTimeout(timer);

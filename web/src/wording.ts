@@ -83,7 +83,7 @@ const argumentLabels: Record<string, string> = {
 };
 const argumentUnits: Record<string, number> = { add_disk: 1, size: 1, bytes: 1, memory: MIB, balloon: MIB };
 /** Arguments that tell the user nothing: internal ones, empty ones, and rules that are off. */
-const UNINFORMATIVE = /^((set|only_snapshots) .*|hard|dry_run|register|device new|keep_\w+ 0|\w+ )$/;
+const UNINFORMATIVE = /^((set|only|only_snapshots|victims) .*|hard|dry_run|register|device new|keep_\w+ 0|\w+ )$/;
 
 function describeArgument(text: string): string {
   if (text === "user") return "NAT";

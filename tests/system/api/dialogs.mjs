@@ -68,8 +68,11 @@ async function deleteMany() {
   await see("on", row("web"));
   await main.getByLabel("Select t1", { exact: true }).check();
   await choose("More", "Delete");
-  await dialog.waitFor();
-  assert.deepEqual(await listed("VMs that cannot be deleted"), ["t1"]);
+  await see("Cannot delete t1: delete the linked clones first");
+  await main.getByLabel("Select t2", { exact: true }).check();
+  await choose("More", "Delete");
+  await page.getByRole("dialog", { name: "Delete t2?" }).waitFor();
+  assert.deepEqual(await listed("Left out"), ["t1 (has linked clones)"]);
   await cancel();
 
   await row("tclone").waitFor();
@@ -84,12 +87,64 @@ async function deleteMany() {
   assert.deepEqual(await listed("Left out"), ["web (on)"]);
   await checkAccessibility("a confirmation");
   await submit("Delete");
-  await see(/Delete: 12 of 12 VMs. t0: .*data.vmdk is kept/);
+  await see(/Delete: 12 of 12 VMs. t0: .*data.vmdk is not deleted with this VM/);
   assert.deepEqual(names(), ["web"]);
   assert(existsSync(`${MNT}/shared/data.vmdk`));
 
   create("t0");
   assert(!(await main.getByLabel("Select t0").isChecked()), "a new VM has taken the selection of its namesake");
+}
+
+/** Each change comes while the confirmation is open. */
+async function deleteOnlyWhatWasConfirmed() {
+  const snapshots = () => hv("snapshot", "list", "d1").snapshots.map(({ name }) => name);
+  const outdated = /did not include.*open the dialog again/;
+  create("d1", "--disk", "1M:thin");
+  create("diskless");
+  for (const [vm, change] of [
+    ["d1", "set d1 --add-disk 1M"],
+    ["d1", "snapshot create d1 --name first"],
+    ["diskless", "snapshot create diskless --name first"],
+  ]) {
+    await pick(vm);
+    await choose("More", "Delete");
+    await dialog.waitFor();
+    hv(...change.split(" "));
+    await refused("Delete", {}, undefined, outdated);
+    await cancel();
+  }
+
+  await pick("d1");
+  await tab("Snapshots");
+  await see("first", main);
+  await button("Delete all").click();
+  await dialog.waitFor();
+  hv("snapshot", "create", "d1", "--name", "second");
+  await refused("Delete", {}, undefined, outdated);
+  assert.deepEqual(snapshots(), ["first", "second"]);
+  await cancel();
+  await see("second", main);
+  await button("Delete all").click();
+  await submit("Delete");
+  assert.deepEqual(snapshots(), []);
+
+  // The error of a batch outlasts the page of the VM that it has deleted.
+  await pick("diskless");
+  await node("d1").click({ modifiers: ["Control"] });
+  await node("d1").click({ button: "right" });
+  await button("Delete", page.getByRole("region", { name: "Actions" })).click();
+  await dialog.waitFor();
+  hv("set", "d1", "--add-disk", "1M");
+  await submit("Delete");
+  await see("diskless is no longer in the inventory");
+  await see(/not done for 1 of 2 VMs, such as d1: .*did not include d1_2.vmdk/);
+  assert.equal(disksOf("d1").length, 3);
+
+  await pick("d1");
+  await choose("More", "Delete");
+  await submit("Delete");
+  assert(!existsSync(`${MNT}/d1`));
+  await go("VMs");
 }
 
 /** The guests ignore the power button. */
@@ -190,18 +245,24 @@ async function editDevices() {
   const { node: slot } = disksOf("c1")[0];
   const edit = () => button("Edit", row(slot)).click();
   await edit();
+  assert.equal(await dialog.getByLabel("Mode").inputValue(), "");
   await refused("Save", { "New size": 2, Limit: "abc" }, "Limit", /“Limit \(IOPS\)”/);
   assert.equal(disksOf("c1")[0].bytes, 2 ** 30);
   await refused("Save", { "New size": 99999, Limit: "100" }, undefined, /TiB|large|limit|most/);
   assert.doesNotMatch(readFileSync(`${MNT}/c1/c1.vmx`, "utf8"), /throughputCap/);
   hv("set", "c1", "--remove", slot);
   hv("set", "c1", "--add-disk", "1G");
-  await refused("Save", { "New size": 2, Limit: "" }, undefined, "another operation has changed");
+  await refused("Save", { "New size": 2, Limit: "" }, undefined, /has changed.*open the dialog again/);
   assert.equal(disksOf("c1")[0].bytes, 2 ** 30);
   await cancel();
   await see("c1_1.vmdk", row(slot));
   await button("Remove", row(slot)).click();
   await see(/c1_1.vmdk \(1.GiB\)/, page.getByRole("dialog", { name: `Remove ${slot} from c1?` }));
+  await cancel();
+
+  await button("Attach disk").click();
+  await dialog.waitFor();
+  await refused("Attach", { "Disk file": "[ds] none.vmdk" }, "Disk file", "cannot attach");
   await cancel();
 
   for (const name of ["a", "b"]) writeFileSync(`${MNT}/${name}.iso`, Buffer.alloc(2048));
@@ -334,11 +395,39 @@ async function showClusterStates() {
   await page.reload();
 }
 
+async function refuseNewThings() {
+  await go("VMs");
+  await button("Create VM").click();
+  await refused("Create", { Name: "  " }, "Name", "cannot be the name");
+  await refused("Create", { Name: "huge", "Thin disk": 99999999 }, "Thin disk", "62 TiB");
+  await cancel();
+  await go("Accounts");
+  await button("Add user").click();
+  await refused("Save", { Name: "bob", Password: "short" }, "Password", "a password must");
+  await cancel();
+}
+
+async function endSessionDuringChange() {
+  await pick("c1");
+  await choose("More", "Rename");
+  await fill({ Name: "renamed" });
+  const request = await hold("task/rename", () => button("Rename", dialog).click());
+  await page.context().clearCookies();
+  await request.abort();
+  await see("Your session has ended");
+  await logIn("admin", "secret");
+  await see("ended during a change, whose outcome is unknown");
+}
+
 async function changeRole() {
   hv("user", "add", "alice", "--role", "admin", "--password-file", `${T}/users`);
   await logOut();
   await logIn("alice", sh('head -n 1 "$T/users"').trim());
   await see("alice (administrator)");
+  await go("Accounts");
+  await button("Remove", row("alice")).click();
+  await see("This is your own account", dialog);
+  await cancel();
   hv("user", "set", "alice", "--role", "operator", "--vms", "web");
   await see("alice (operator)");
   await pick("web");
@@ -383,6 +472,7 @@ await test(async () => {
   for (const step of [
     deleteMany,
     shutDownAndRestart,
+    deleteOnlyWhatWasConfirmed,
     selectInTree,
     leaveFolderDuringRemoval,
     findByTag,
@@ -394,6 +484,8 @@ await test(async () => {
     useSchedule,
     useFiles,
     showClusterStates,
+    refuseNewThings,
+    endSessionDuringChange,
     changeRole,
     meetQuotas,
   ]) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // Users and API tokens.
 import { useState } from "preact/hooks";
-import { call, refresh, run, useQuery } from "../api";
+import { call, refresh, run, session, useQuery } from "../api";
 import {
   ask,
   Choice,
@@ -87,9 +87,10 @@ const argsOf = ({ vms, folders, ...values }: Values): object => ({
 
 async function removeUser(name: string): Promise<void> {
   const { schedules } = await call<{ schedules: { name: string; author: string }[] }>("schedule.list");
+  const isOwn = !!session.value?.account && session.value.user === name;
   const consequences = (
     <>
-      <p>The user's sessions end at once.</p>
+      <p>{isOwn ? "This is your own account. You are logged out at once." : "The user's sessions end at once."}</p>
       <Items label="Grants that are removed" items={await grantsOfUser(name)} />
       <Items
         label="Schedules that fail from then on"

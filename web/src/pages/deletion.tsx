@@ -13,6 +13,16 @@ interface Plan {
   disks: { path: string; bytes: number; kept?: string }[];
   snapshots: number;
   has_clones: boolean;
+  victims: string[];
+}
+
+export interface Deletion {
+  vms: Vm[];
+  /** The names of those that stay, with the reason. */
+  spared: string[];
+  consequences: Children;
+  /** For each VM, what the user is told.  Its host refuses to destroy more. */
+  victims: Record<string, string[]>;
 }
 
 async function readPlans(vms: Vm[]): Promise<Plan[]> {
@@ -45,9 +55,7 @@ function jobsOf(vms: Vm[], { backups }: Inventory): string[] {
   return [...new Set(vms.flatMap(jobs))].map((job) => withVms(job, selectedBy(job)));
 }
 
-export async function describeDeletion(vms: Vm[], inventory: Inventory): Promise<Children> {
-  const all = await readPlans(vms);
-  const plans = all.filter((plan) => !plan.has_clones);
+async function describe(plans: Plan[], inventory: Inventory): Promise<Children> {
   const disks = plans.flatMap((plan) => plan.disks);
   const deleted = new Map(disks.filter((disk) => !disk.kept).map((disk) => [disk.path, disk]));
   const kept = disks.filter((disk) => !deleted.has(disk.path));
@@ -64,10 +72,19 @@ export async function describeDeletion(vms: Vm[], inventory: Inventory): Promise
       <Items label="Disks that stay" items={[...new Set(kept.map((disk) => `${disk.path}: ${disk.kept}`))]} />
       <Items label="Schedules that lose a VM" items={schedules} />
       <Items label="Backup jobs that lose a VM" items={jobsOf(doomed, inventory)} />
-      <Items
-        label="VMs that cannot be deleted before their linked clones"
-        items={all.filter((plan) => plan.has_clones).map((plan) => nameOf(plan.vm))}
-      />
     </>
   );
+}
+
+export async function planDeletion(vms: Vm[], inventory: Inventory): Promise<Deletion> {
+  const all = await readPlans(vms);
+  const plans = all.filter((plan) => !plan.has_clones);
+  const bases = all.filter((plan) => plan.has_clones).map((plan) => nameOf(plan.vm));
+  if (!plans.length) throw new Error(`Cannot delete ${listOf(bases)}: delete the linked clones first.`);
+  return {
+    vms: plans.map((plan) => plan.vm),
+    spared: bases.map((name) => `${name} (has linked clones)`),
+    consequences: await describe(plans, inventory),
+    victims: Object.fromEntries(plans.map((plan) => [refOf(plan.vm), plan.victims])),
+  };
 }

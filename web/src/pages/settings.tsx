@@ -34,9 +34,9 @@ const find = (values: Record<string, string> = {}, key: string): string | undefi
   Object.entries(values).find(([name]) => name.toLowerCase() === key.toLowerCase())?.[1];
 export const stored = (vm: VmDetails, key: string): string => find(vm.config, key) ?? "";
 
-/** The value that the host applies.  The forms show "normal", and the absence of a limit, as an empty field. */
+/** The value that the host applies.  The forms show a default, such as "normal" or no limit, as an empty field. */
 export function setting(vm: VmDetails, key: string): string {
-  return find(vm.settings, key)?.replace(/^(normal|unlimited|off)$/, "") ?? stored(vm, key);
+  return find(vm.settings, key)?.replace(/^(normal|persistent|unlimited|off)$/, "") ?? stored(vm, key);
 }
 const flag = (vm: VmDetails, key: string): boolean => setting(vm, key) === "TRUE";
 const yesNo = (value: unknown): string => (value ? "Yes" : "No");

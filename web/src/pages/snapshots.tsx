@@ -106,7 +106,7 @@ export function Snapshots(props: VmProps) {
         <p>The VM keeps its current state.</p>
       </>,
       "snapshot.delete-all",
-      { vm },
+      { vm, only: query.data!.snapshots.map(({ id }) => String(id)) },
     );
   return (
     <Card

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // What can be done to one VM or to several, wherever they are shown.
+import type { ComponentChildren as Children } from "preact";
 import { run } from "../api";
-import { ask, Choice, Items, Text } from "../dialog";
+import { ask, Choice, type Form, Items, Text } from "../dialog";
 import {
   describeVms,
   hostChoices,
@@ -14,9 +15,9 @@ import {
   type Vm,
 } from "../inventory";
 import { Action } from "../widgets";
-import { runBatch } from "./batch";
+import { follow, runBatch } from "./batch";
 import { cloneVm, exportOva } from "./create";
-import { describeDeletion } from "./deletion";
+import { planDeletion } from "./deletion";
 import { moveToFolder } from "./folders";
 import { canMigrate, migrateVms } from "./migrate";
 import { type Command, commands, inventoryCommands, protect } from "./power";
@@ -28,12 +29,15 @@ interface Props {
   inventory: Inventory;
 }
 
-/** "others" were selected too, but the command does not apply to them. */
-async function perform(command: Command, { vms, inventory }: Props, others: string[]) {
-  const { label, operation, args, warning, kind } = command;
-  const single = () => run(operation, { vm: refOf(vms[0]), ...args });
-  if (vms.length === 1 && !warning && !others.length) return single();
-  const victims = operation === "delete" && (await describeDeletion(vms, inventory));
+interface Scope {
+  vms: Vm[];
+  /** They were selected too, but the command does not apply to them. */
+  others: string[];
+  consequences?: Children;
+}
+
+function confirmCommand({ label, warning, kind }: Command, scope: Scope, submit: Form["submit"]): void {
+  const { vms, others, consequences } = scope;
   ask({
     title: `${label} ${describeVms(vms)}?`,
     button: label,
@@ -41,13 +45,31 @@ async function perform(command: Command, { vms, inventory }: Props, others: stri
     body: (
       <>
         {vms.length > 1 && <Items label="VMs" items={vms.map(nameOf)} />}
-        {victims}
+        {consequences}
         <Items label="Left out" items={others} />
         {warning && <p>{warning}</p>}
       </>
     ),
-    submit: vms.length === 1 ? single : async () => runBatch(label, vms, operation, args),
+    submit,
   });
+}
+
+async function confirmDeletion(command: Command, props: Props, others: string[]): Promise<void> {
+  const { vms, spared, consequences, victims } = await planDeletion(props.vms, props.inventory);
+  const refs = vms.map(refOf);
+  const single = () => run("delete", { vm: refs[0], only: victims[refs[0]] });
+  const many = async () => follow(command.label, "batch", { operation: "delete", vms: refs, victims });
+  confirmCommand(command, { vms, others: [...others, ...spared], consequences }, vms.length === 1 ? single : many);
+}
+
+function perform(command: Command, props: Props, others: string[]): unknown {
+  const { label, operation, args, warning } = command;
+  const { vms } = props;
+  const single = () => run(operation, { vm: refOf(vms[0]), ...args });
+  const many = async () => runBatch(label, vms, operation, args);
+  if (operation === "delete") return confirmDeletion(command, props, others);
+  if (vms.length === 1 && !warning && !others.length) return single();
+  return confirmCommand(command, { vms, others }, vms.length === 1 ? single : many);
 }
 
 const affectedBy = (command: Command, { vms, inventory }: Props): Vm[] =>
