@@ -74,47 +74,93 @@ void vm_datastores_collect(const struct vm_env *env)
 	pthread_mutex_unlock(&mutex);
 }
 
-static struct daemon *find_or_subscribe(const char *socket)
+/* One daemon's part in a survey. */
+struct probe {
+	const char *socket;
+	ino_t inode; /* 0: the socket is gone */
+	pid_t pid;
+	json_t *answer;
+};
+
+/* A new daemon can replace the socket of one that is still ending. */
+static struct daemon *find(const struct probe *p)
 {
 	struct daemon *d = daemons;
-	struct stat st;
 
-	if (stat(socket, &st))
-		return NULL;
-	/* A new daemon can replace the socket of one that is still ending. */
-	while (d && (strcmp(d->socket, socket) != 0 || d->inode != st.st_ino))
+	while (d && (strcmp(d->socket, p->socket) != 0 || d->inode != p->inode))
 		d = d->next;
-	if (d)
-		return d;
-	d = mem_zalloc(sizeof(*d) + strlen(socket) + 1);
+	return d;
+}
+
+static struct daemon *subscribe(const struct probe *p)
+{
+	struct daemon *d = mem_zalloc(sizeof(*d) + strlen(p->socket) + 1);
+
 	if (!d)
 		return NULL;
-	strcpy(d->socket, socket);
-	d->inode = st.st_ino;
-	(void)ctl_link_open(&d->link, socket, "health", json_object());
+	strcpy(d->socket, p->socket);
+	d->inode = p->inode;
+	(void)ctl_link_open(&d->link, p->socket, "health", json_object());
 	d->next = daemons;
 	daemons = d;
 	return d;
 }
 
-json_t *vm_datastores_pushed(const struct vm_env *env, json_t *sockets)
+static void take_answers(struct vm_table *t, struct probe *probes, size_t n)
 {
-	json_t *answers = json_array();
+	pthread_mutex_lock(&mutex);
+	receive_all(t);
+	for (struct probe *p = probes; p < probes + n; p++) {
+		const struct daemon *d = p->inode ? find(p) ?: subscribe(p) : NULL;
+
+		if (!d)
+			continue;
+		p->pid = d->link.pid;
+		if (is_fresh(d) && d->link.state == CTL_LINK_PUSHED)
+			p->answer = json_pack("{s:O, s:O}", "greeting", d->link.greeting, "reply", d->health);
+	}
+	pthread_mutex_unlock(&mutex);
+}
+
+static void note_stopped(struct vm_table *t, const struct probe *p)
+{
+	struct daemon *d;
 
 	pthread_mutex_lock(&mutex);
-	receive_all(env->vms);
-	for (size_t i = json_array_size(sockets); i-- > 0;) {
-		struct daemon *d = find_or_subscribe(json_string_value(json_array_get(sockets, i)));
+	d = find(p);
+	if (d)
+		set_usable(t, d, false);
+	pthread_mutex_unlock(&mutex);
+}
 
-		if (d && proc_is_stopped(d->link.pid)) {
-			set_usable(env->vms, d, false);
-		} else if (d && is_fresh(d) && d->link.state == CTL_LINK_PUSHED) {
-			json_array_append_new(
-				answers, json_pack("{s:O, s:O}", "greeting", d->link.greeting, "reply", d->health));
+/*
+ * Every operation calls this several times, and so does the host's report.  The file system and /proc are read without
+ * the mutex.  Otherwise a busy host's report waits so long for it that the other hosts take the host for disconnected.
+ */
+json_t *vm_datastores_pushed(const struct vm_env *env, json_t *sockets)
+{
+	const size_t n = json_array_size(sockets);
+	MEM_AUTO struct probe *probes = mem_calloc(n, sizeof(*probes));
+	json_t *answers = json_array();
+	struct stat st;
+
+	if (!probes)
+		return answers;
+	for (size_t i = 0; i < n; i++) {
+		probes[i].socket = json_string_value(json_array_get(sockets, i));
+		probes[i].inode = stat(probes[i].socket, &st) ? 0 : st.st_ino;
+	}
+	take_answers(env->vms, probes, n);
+	for (size_t i = n; i-- > 0;) {
+		json_auto_t *answer = probes[i].answer;
+
+		if (probes[i].pid && proc_is_stopped(probes[i].pid)) {
+			note_stopped(env->vms, &probes[i]);
+		} else if (answer) {
+			json_array_append(answers, answer);
 			json_array_remove(sockets, i);
 		}
 	}
-	pthread_mutex_unlock(&mutex);
 	return answers;
 }
 

@@ -83,11 +83,11 @@ static bool collect(const struct vm_env *env, bool thorough)
 {
 	bool expected;
 
+	vm_datastores_collect(env); /* its mutex is often taken, so it is not awaited with this one */
 	pthread_mutex_lock(&mutex);
 	collect_settings(env);
 	if (vm_watch_collect(env->vms) || thorough || env->vms->inotify < 0)
 		collect_notes(env);
-	vm_datastores_collect(env);
 	expected = vm_supervisors_collect(env, thorough);
 	pthread_mutex_unlock(&mutex);
 	return expected;
@@ -123,8 +123,8 @@ static void *inventory_events(void *arg)
 		eventfd_t count;
 		size_t n = 2;
 
-		pthread_mutex_lock(&mutex);
 		n += vm_datastores_sockets(fds + n, ARRAY_LEN(fds) - n);
+		pthread_mutex_lock(&mutex);
 		n += vm_supervisors_sockets(fds + n, ARRAY_LEN(fds) - n, &timeout_ms);
 		pthread_mutex_unlock(&mutex);
 		if (poll(fds, n, timeout_ms) > 0)
